@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What the tests need beside Rust: PostgreSQL's programs for the process runtime, and a Docker engine that answers. Installed and
+# What the tests need besides Rust: PostgreSQL's programs for the process runtime, and a Docker engine that answers. Installed and
 # started where this is root on a Debian-like system, else named.
 set -euo pipefail
 root() { [ "$(id -u)" = 0 ]; }
@@ -7,7 +7,7 @@ has() { command -v "$1" >/dev/null 2>&1; }
 
 missing=()
 ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || has initdb || missing+=(postgresql)
-# Runs other engines beside this one (tests/engines/engine.sh).
+# Needed to run other container engines (tests/engines/engine.sh).
 has ip || missing+=(iproute2)
 # Runs the clusters that `replab eject` writes.
 docker compose version >/dev/null 2>&1 || has docker-compose || missing+=(docker-compose)
@@ -20,11 +20,11 @@ if [ ${#missing[@]} -gt 0 ]; then
     DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "${missing[@]}" >/dev/null
 fi
 
-# An engine that somebody started by hand may have ended with that somebody's session.
+# A manually started engine may have exited with its login session.
 engine() { docker version >/dev/null 2>&1; }
 if command -v dockerd >/dev/null 2>&1 && root && ! engine; then
     echo "The Docker engine doesn't answer: starting it"
-    # One that was killed leaves its number behind, which may be another process's by now: the new one would not start.
+    # A killed daemon leaves its pid file behind. If the pid was reused, the new daemon refuses to start.
     pgrep -x dockerd >/dev/null || rm -f /var/run/docker.pid
     pgrep -x containerd >/dev/null || rm -f /var/run/docker/containerd/containerd.pid
     log=$(mktemp)

@@ -110,7 +110,7 @@ async fn as_processes(bench: &mut Bench, case: &str, standbys: u32, rounds: usiz
     })
     .await?;
     evaluate(bench, case, &PROCESS, &values, standbys == STEADY);
-    bench.report(case, &format!("a first answer of and look at every node took {:.0} ms more", Spread::of(&samples)));
+    bench.report(case, &format!("the first sample of every node took {:.0} ms more", Spread::of(&samples)));
     Ok(())
 }
 
@@ -134,7 +134,7 @@ async fn in_docker(bench: &mut Bench, case: &str, standbys: u32, rounds: usize, 
     })
     .await?;
     evaluate(bench, case, goals, &values, standbys == STEADY);
-    bench.report(case, &format!("a first answer of and look at every node took {:.0} ms more", Spread::of(&samples)));
+    bench.report(case, &format!("the first sample of every node took {:.0} ms more", Spread::of(&samples)));
     Ok(())
 }
 

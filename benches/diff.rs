@@ -85,11 +85,11 @@ async fn with_writers(bench: &mut Bench, lab: &mut Lab) -> Run<()> {
     }
     let rounds = bench.rounds(ROUNDS);
     let acked = |lab: &Lab| lab.lab.iter().map(|group| group.ledger.counts().acked).sum::<u64>();
-    let [alone, beside] = bench
+    let [alone, during_diff] = bench
         .alternate::<2>(rounds, async |side| {
             // Discard messages queued before the measurement.
             let soon = Instant::now() + DRAIN_TIME;
-            until(lab, "the news", |_| Instant::now() >= soon).await?;
+            until(lab, "queued messages", |_| Instant::now() >= soon).await?;
             let (began, before) = (Instant::now(), acked(lab));
             while began.elapsed() < WINDOW {
                 match side {
@@ -100,7 +100,13 @@ async fn with_writers(bench: &mut Bench, lab: &mut Lab) -> Run<()> {
             Ok((acked(lab) - before) as f64 / began.elapsed().as_secs_f64())
         })
         .await?;
-    bench.compare(&format!("beside 2 x {RATE} writes/s"), "writes/s", ("alone", &alone), &beside, Goal::AtLeast(0.95));
+    bench.compare(
+        &format!("during 2 x {RATE} writes/s"),
+        "writes/s",
+        ("alone", &alone),
+        &during_diff,
+        Goal::AtLeast(0.95),
+    );
     Ok(())
 }
 
@@ -192,7 +198,7 @@ async fn until(lab: &mut Lab, what: &str, so: impl Fn(Model) -> bool) -> Run<()>
     let (end, mut clock) = (Instant::now() + LIMIT, interval(TICK));
     while !so(lab.lab.first()) {
         if Instant::now() >= end {
-            return Err(format!("waited in vain for {what}").into());
+            return Err(format!("timed out waiting for {what}").into());
         }
         tokio::select! {
             _ = lab.next() => {}

@@ -92,7 +92,7 @@ async fn until(lab: &mut Lab, what: &str, so: impl Fn(Model) -> bool) -> Run<()>
     while !so(lab.lab.first()) {
         if Instant::now() >= end {
             let last = lab.lab.shared.journal.entries().next_back().map(|e| e.text.clone()).unwrap_or_default();
-            return Err(format!("waited in vain for {what}; last: {last}").into());
+            return Err(format!("timed out waiting for {what}; last: {last}").into());
         }
         tokio::select! {
             _ = lab.next() => {}
@@ -188,7 +188,7 @@ impl Fixture {
         let mut lab = self.lab().await?;
         lab.submit(WorkloadCommand::Pause.into(), Origin::User);
         lab.submit(LabCommand::Heartbeat(false).into(), Origin::User);
-        until(&mut lab, "no write under way", |m| m.ledger.counts().pending == 0).await?;
+        until(&mut lab, "no write in flight", |m| m.ledger.counts().pending == 0).await?;
         let (s1, s2) = (Standby::of(&lab, "s1").await?, Standby::of(&lab, "s2").await?);
         s1.client.execute("SELECT pg_create_physical_replication_slot('s2', true)", &[]).await?;
         s2.client.execute("SELECT pg_create_physical_replication_slot('s1', true)", &[]).await?;

@@ -93,5 +93,5 @@ async fn counted(inbox: &mut mpsc::Receiver<Msg>) -> Run<f64> {
             }
         }
     }
-    Err("the readers told nothing".into())
+    Err("the readers reported nothing".into())
 }

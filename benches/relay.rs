@@ -1,5 +1,5 @@
 //! What the relay costs: the time of a synchronous commit that waits for a standby behind a relay, against one that waits for a
-//! standby linked directly to the same primary, in turning order. The lab is brought up as always, so all begin with a relay;
+//! standby linked directly to the same primary, in rotating order. The lab is brought up as always, so all begin with a relay;
 //! then one of them is repointed to the primary's own address, and one to a bare forwarder: two threads that read and write and
 //! do nothing else. What that one costs, any proxy costs (docs/decisions, speed limits).
 
@@ -33,7 +33,7 @@ const SPAN: Duration = Duration::from_secs(2);
 const WARM: Duration = Duration::from_millis(300);
 const CLIENTS: [u32; 2] = [1, 8];
 /// Maximum relay overhead per backend; the second value is relative to a bare forwarder.
-const LIMITS: [(&str, f64, f64); 3] = [("process", 1.15, 1.1), ("docker", 1.25, 1.1), ("beside", 1.25, 1.1)];
+const LIMITS: [(&str, f64, f64); 3] = [("process", 1.15, 1.1), ("docker", 1.25, 1.1), ("sidecar", 1.25, 1.1)];
 /// Minimum throughput of the sidecar stream, relative to a bare echo over such a stream.
 const STREAM_LIMIT: f64 = 0.8;
 /// Maximum extra startup time with sidecar relays, in milliseconds.
@@ -59,7 +59,7 @@ async fn relay(bench: &mut Bench) -> Run<()> {
         let target = lab.runtime.control_address(&name("p")).await?;
         measure(bench, "process", lab, target).await?;
     }
-    if !wanted(bench, "docker") && !wanted(bench, "beside") {
+    if !wanted(bench, "docker") && !wanted(bench, "sidecar") {
         return Ok(());
     }
     let (engine, image) = docker::engine_and_image().await?;
@@ -73,17 +73,17 @@ async fn relay(bench: &mut Bench) -> Run<()> {
         let target = lab.runtime.control_address(&name("p")).await?;
         measure(bench, "docker", lab, target).await?;
     }
-    if wanted(bench, "beside") {
+    if wanted(bench, "sidecar") {
         let runtime = sidecar::runtime(&engine, &image, RelayMode::Sidecar).await?;
         let lab = drive(runtime, &key, &topology).await?.1;
         stream(bench, &engine, &image, &lab).await?;
         // The writers bypass the sidecar: only the path between the nodes is measured.
         let DialTarget::Sidecar(_, target) = lab.runtime.peer_address(&name("p")).await? else {
-            return Err(BenchError::from("the relays aren't beside the nodes"));
+            return Err(BenchError::from("the relays don't run in a sidecar"));
         };
-        measure(bench, "beside", lab, target).await?;
+        measure(bench, "sidecar", lab, target).await?;
     }
-    if bench.wants("beside up") {
+    if bench.wants("sidecar up") {
         up(bench, &engine, &image, &key).await?;
     }
     Ok(())
@@ -94,7 +94,7 @@ async fn stream(bench: &mut Bench, engine: &Engine, image: &Image, lab: &Context
     let mut echo = sidecar::Echo::start(engine, image).await?;
     let port = lab.runtime.control_address(&name("p")).await?.port();
     for clients in CLIENTS {
-        let case = format!("beside stream x{clients}");
+        let case = format!("sidecar stream x{clients}");
         if !bench.wants(&case) {
             continue;
         }
@@ -112,13 +112,13 @@ async fn stream(bench: &mut Bench, engine: &Engine, image: &Image, lab: &Context
         let (bare, ours) = (Spread::of(&bare).median, Spread::of(&ours).median);
         bench.report(&case, &format!("{ours:.0} empty queries a second, {bare:.0} echoes"));
     }
-    if bench.wants("beside stream volume") {
+    if bench.wants("sidecar stream volume") {
         let rounds = bench.rounds(ROUNDS);
         let turns = bench.alternate::<2>(rounds, async |side| {
             if side == 0 { echo.throughput().await } else { sidecar::result_throughput(lab, port).await }
         });
         let [bare, ours] = turns.await?;
-        bench.compare("beside stream volume", "MB/s", ("echo", &bare), &ours, Goal::AtLeast(STREAM_LIMIT));
+        bench.compare("sidecar stream volume", "MB/s", ("echo", &bare), &ours, Goal::AtLeast(STREAM_LIMIT));
     }
     Ok(())
 }
@@ -126,7 +126,7 @@ async fn stream(bench: &mut Bench, engine: &Engine, image: &Image, lab: &Context
 /// Startup of a primary and two standbys, with host relays and with sidecar relays.
 async fn up(bench: &mut Bench, engine: &Engine, image: &Image, key: &TemplateKey) -> Run<()> {
     let (rounds, topology) = (bench.rounds(ROUNDS), Topology::primary_with(2));
-    let [here, aside] = bench
+    let [on_host, in_sidecar] = bench
         .alternate::<2>(rounds, async |side| {
             let began = Instant::now();
             let runtime = sidecar::runtime(engine, image, [RelayMode::Auto, RelayMode::Sidecar][side]).await?;
@@ -136,10 +136,10 @@ async fn up(bench: &mut Bench, engine: &Engine, image: &Image, key: &TemplateKey
             Ok(took)
         })
         .await?;
-    let longer: Vec<f64> = aside.iter().zip(&here).map(|(aside, here)| aside - here).collect();
-    let each = |figures: &[f64]| figures.iter().map(|ms| format!("{ms:.0}")).collect::<Vec<_>>().join(" ");
-    bench.report("beside up", &format!("in turn: beside {} ms | here {} ms", each(&aside), each(&here)));
-    bench.goal("beside up, ms longer", Spread::of(&longer).median, Goal::AtMost(UP_LIMIT));
+    let longer: Vec<f64> = in_sidecar.iter().zip(&on_host).map(|(in_sidecar, on_host)| in_sidecar - on_host).collect();
+    let each = |times: &[f64]| times.iter().map(|ms| format!("{ms:.0}")).collect::<Vec<_>>().join(" ");
+    bench.report("sidecar up", &format!("in turn: sidecar {} ms | host {} ms", each(&in_sidecar), each(&on_host)));
+    bench.goal("sidecar up, ms longer", Spread::of(&longer).median, Goal::AtMost(UP_LIMIT));
     Ok(())
 }
 
@@ -150,10 +150,10 @@ fn case(backend: &str, clients: u32) -> String {
 fn wanted(bench: &Bench, backend: &str) -> bool {
     let more = match backend {
         "docker" => "docker endpoint",
-        "beside" => "beside stream",
+        "sidecar" => "sidecar stream",
         _ => backend,
     };
-    let volume = backend == "beside" && bench.wants("beside stream volume");
+    let volume = backend == "sidecar" && bench.wants("sidecar stream volume");
     volume || CLIENTS.iter().any(|clients| bench.wants(&case(backend, *clients)) || bench.wants(&case(more, *clients)))
 }
 
@@ -178,7 +178,7 @@ async fn measure<R: Runtime>(bench: &mut Bench, backend: &str, lab: Arc<Context<
             continue;
         }
         let rounds = bench.rounds(ROUNDS);
-        let (_, over_direct, over_bare) = LIMITS.into_iter().find(|(of, ..)| *of == backend).expect("a ground");
+        let (_, over_direct, over_bare) = LIMITS.into_iter().find(|(of, ..)| *of == backend).expect("a known backend");
         let [direct, relayed, forwarded] = bench
             .alternate::<3>(rounds, async |side| {
                 if side == 2 && !bare {
@@ -250,11 +250,11 @@ fn forward_bare(to: SocketAddr) -> io::Result<u16> {
 }
 
 fn forward(mut from: TcpStream, mut to: TcpStream) -> io::Result<()> {
-    let mut room = vec![0; 64 * 1024];
+    let mut buffer = vec![0; 64 * 1024];
     loop {
-        match from.read(&mut room)? {
+        match from.read(&mut buffer)? {
             0 => return Ok(()),
-            n => to.write_all(&room[..n])?,
+            n => to.write_all(&buffer[..n])?,
         }
     }
 }
@@ -301,8 +301,8 @@ async fn commit_time<R: Runtime>(lab: &Context<R>, plan: WriterConfig, first_cli
 
 async fn count(mut events: mpsc::Receiver<WriterEvent>, total: watch::Sender<u64>) {
     while let Some(event) = events.recv().await {
-        if let WriterEvent::PendingWrites { completed: settled, .. } = event {
-            let new: u64 = settled.iter().filter(|(_, ack)| *ack == Ack::Acked).map(|(range, _)| range.count()).sum();
+        if let WriterEvent::PendingWrites { completed, .. } = event {
+            let new: u64 = completed.iter().filter(|(_, ack)| *ack == Ack::Acked).map(|(range, _)| range.count()).sum();
             total.send_modify(|count| *count += new);
         }
     }

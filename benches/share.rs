@@ -48,7 +48,7 @@ async fn share(bench: &mut Bench) -> Run<()> {
 
 async fn turns(bench: &mut Bench, dir: &Path, pid: u32) -> Run<()> {
     bench.quiet().await;
-    let [mut cost, mut pictures, mut alone, mut watched] = [const { Vec::new() }; 4];
+    let [mut cost, mut frames, mut alone, mut watched] = [const { Vec::new() }; 4];
     let before = peak_mb(pid)?;
     for _ in 0..bench.rounds(5) {
         let idle = percent(pid).await?;
@@ -59,13 +59,13 @@ async fn turns(bench: &mut Bench, dir: &Path, pid: u32) -> Run<()> {
         (0..VIEWERS).for_each(|_| drop(viewers.spawn(view(url.to_owned(), Arc::clone(&events)))));
         cost.push(percent(pid).await? - idle);
         watched.push(commits(dir).await?);
-        pictures.push(events.load(Ordering::Relaxed) as f64 / VIEWERS as f64 / began.elapsed().as_secs_f64());
+        frames.push(events.load(Ordering::Relaxed) as f64 / VIEWERS as f64 / began.elapsed().as_secs_f64());
         if let Some(ended) = viewers.try_join_next() {
             return Err(format!("a viewer was dropped: {ended:?}").into());
         }
         ask(dir, &["share", "off"]).await?;
     }
-    bench.goal("200 viewers, pictures a second for each", Spread::of(&pictures).median, Goal::AtLeast(4.5));
+    bench.goal("200 viewers, frames a second for each", Spread::of(&frames).median, Goal::AtLeast(4.5));
     bench.goal("200 viewers, more percent of a core", Spread::of(&cost).median, Goal::AtMost(20.0));
     bench.goal("200 viewers, more MB", peak_mb(pid)? - before, Goal::AtMost(60.0));
     bench.compare("writers flat out", "commits/s", ("not shared", &alone), &watched, Goal::AtLeast(0.95));

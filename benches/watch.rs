@@ -28,7 +28,7 @@ const WRITE_PAIRS: usize = 20;
 const WRITE_SPAN: Duration = Duration::from_millis(1_500);
 const WRITERS: u32 = 8;
 const IDLE_SPAN: Duration = Duration::from_secs(10);
-/// How long a lab may take to come up, and a watcher to have looked a few times.
+/// How long a lab may take to come up, and a sampler to take a few samples.
 const START: Duration = Duration::from_secs(30);
 const WARM: Duration = Duration::from_millis(1_500);
 
@@ -106,13 +106,13 @@ async fn share(client: u32, p: &TestServer, application: &str) -> Run<f64> {
 /// Our sampler, on its own thread and runtime, so that the thread's CPU time is the client's.
 async fn sample(p: &TestServer) -> Run<f64> {
     let control = p.fresh_control();
-    let (stop, looks) = (CancellationToken::new(), Arc::new(AtomicU64::new(0)));
+    let (stop, samples) = (CancellationToken::new(), Arc::new(AtomicU64::new(0)));
     let (text, used) = std::sync::mpsc::channel();
     let end = stop.clone().drop_guard();
-    let counted = Arc::clone(&looks);
+    let counted = Arc::clone(&samples);
     let thread = std::thread::spawn(move || -> std::io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        // Nobody asks any more when the bench was ended.
+        // The receiver is gone if the bench was interrupted.
         drop(text.send(fs::read_link("/proc/thread-self")?));
         runtime.block_on(keep_sampling(control, stop, counted));
         Ok(())
@@ -124,16 +124,16 @@ async fn sample(p: &TestServer) -> Run<f64> {
         .parse()?;
     let client = || cpu::of_task(&Path::new("/proc").join(&task));
     let now = || client() + cpu::of_process(backend);
-    let (began, before, first) = (Instant::now(), now(), looks.load(Ordering::Relaxed));
+    let (began, before, first) = (Instant::now(), now(), samples.load(Ordering::Relaxed));
     sleep(WATCH_SPAN).await;
     let (used, span) = (now().saturating_sub(before), began.elapsed());
-    let rate = (looks.load(Ordering::Relaxed) - first) as f64 / span.as_secs_f64();
+    let rate = (samples.load(Ordering::Relaxed) - first) as f64 / span.as_secs_f64();
     drop(end);
-    thread.join().map_err(|_| "the looking thread panicked")??;
+    thread.join().map_err(|_| "the sampling thread panicked")??;
     if (9.0..=11.0).contains(&rate) {
         Ok(1e6 * used.as_secs_f64() / span.as_secs_f64())
     } else {
-        Err(format!("{rate:.1} looks a second instead of 10").into())
+        Err(format!("{rate:.1} samples a second instead of 10").into())
     }
 }
 
@@ -159,8 +159,8 @@ async fn throughput(bench: &mut Bench, case: &str, lab: &Lab, nodes: &[TestServe
     let counted = Arc::clone(&acked);
     let counting = tokio::spawn(async move {
         while let Some(event) = events.recv().await {
-            if let WriterEvent::PendingWrites { completed: settled, .. } = event {
-                counted.fetch_add(settled.iter().map(|(range, _)| range.count()).sum(), Ordering::Relaxed);
+            if let WriterEvent::PendingWrites { completed, .. } = event {
+                counted.fetch_add(completed.iter().map(|(range, _)| range.count()).sum(), Ordering::Relaxed);
             }
         }
     });
@@ -188,7 +188,7 @@ async fn throughput(bench: &mut Bench, case: &str, lab: &Lab, nodes: &[TestServe
 /// A lesson in which nothing happens for longer than the bench takes.
 const IDLE: &str = r#"
 title = "Idle"
-summary = "Three nodes, and nobody writes."
+summary = "Three nodes, and no writes."
 [writer]
 paused = true
 [[step]]
@@ -196,7 +196,7 @@ wait = "state(p) = frozen"
 within = "10m"
 "#;
 
-/// The program itself, a lab of three nodes, sampled four times a second, nobody writing; its own CPU in percent of a core.
+/// The program itself, a lab of three nodes, sampled four times a second, without writes; its own CPU in percent of a core.
 async fn idle(bench: &mut Bench, case: &str, runtime: &str, screen: bool) -> Run<()> {
     if runtime == "docker" {
         drop(crate::common::docker::engine_and_image().await?);

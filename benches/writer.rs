@@ -89,8 +89,8 @@ async fn pgbench(p: &TestServer, clients: u32, level: &str) -> Run<f64> {
 /// Acknowledged writes a second, by the model's ledger.
 async fn ours(lab: &Lab, p: &TestServer, clients: u32, level: &str, first_client: u32) -> Run<f64> {
     let (out, inbox) = mpsc::channel(INBOX);
-    let (tell, mut acked) = watch::channel(0);
-    let desk = tokio::spawn(update_ledger(inbox, tell));
+    let (acked_tx, mut acked) = watch::channel(0);
+    let ledger_task = tokio::spawn(update_ledger(inbox, acked_tx));
     let (events, _) = forward(out, 0);
     let writers = Writers::spawn(lab.passwords.writer.clone(), first_client, events)?;
     let payload_bytes = PAYLOAD_BYTES;
@@ -103,11 +103,11 @@ async fn ours(lab: &Lab, p: &TestServer, clients: u32, level: &str, first_client
     acked.changed().await?;
     let (count, span) = (*acked.borrow() - before, began.elapsed());
     writers.stop().await;
-    let model = desk.await?;
+    let model = ledger_task.await?;
     let ledger = &model.first().ledger;
     let counts = ledger.counts();
     if !ledger.is_consistent() || counts.acked + counts.unknown != counts.tried {
-        return Err(format!("the books don't add up: {counts:?}").into());
+        return Err(format!("the ledger is inconsistent: {counts:?}").into());
     }
     Ok(count as f64 / span.as_secs_f64())
 }

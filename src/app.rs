@@ -105,15 +105,15 @@ async fn run(cli: Cli) -> Result<u8> {
         None => return open(common, LabSpec::lesson(common, "01")?, &RunMode::from_args(common, true)).await,
     };
     match verb {
-        CliCommand::Up { standbys, masters, standbys_each: followers, topology, headless, reports, keep } => {
+        CliCommand::Up { standbys, masters, standbys_each, topology, headless, reports, keep } => {
             let spec = LabSpec::sandbox(match masters {
-                Some(masters) => Topology::with_primaries(masters.into(), followers.into()),
+                Some(masters) => Topology::with_primaries(masters.into(), standbys_each.into()),
                 None => resolve_topology(topology.as_deref(), standbys)?,
             });
             open(common, spec, &RunMode { reports, keep, ..RunMode::from_args(common, headless) }).await
         }
-        CliCommand::Play { lesson, solution: way, headless, reports, keep } => {
-            let spec = LabSpec::lesson_with_solution(common, &lesson, way)?;
+        CliCommand::Play { lesson, solution, headless, reports, keep } => {
+            let spec = LabSpec::lesson_with_solution(common, &lesson, solution)?;
             open(common, spec, &RunMode { reports, keep, ..RunMode::from_args(common, headless) }).await
         }
         CliCommand::Class { lessons, length, headless } => class::run(common, &lessons, length, headless).await,

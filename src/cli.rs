@@ -34,7 +34,7 @@ pub mod exit {
     /// Interrupted by Ctrl-C.
     pub const INTERRUPTED: u8 = 130;
     /// Standard output was closed (SIGPIPE).
-    pub const NOBODY_READS: u8 = 141;
+    pub const BROKEN_PIPE: u8 = 141;
     /// Ended by SIGTERM.
     pub const TERMINATED: u8 = 143;
 }

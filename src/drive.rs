@@ -74,41 +74,37 @@ async fn execute(op: &Operation<impl Runtime>, action: &Action) -> ActionResult 
             sleep(Duration::from_millis(*after_ms)).await;
             handover::poll_standbys::poll(op, standbys, fence.as_ref(), *counts).await
         }
-        Action::Failover { node, rule, standbys: followers } => {
-            handover::take_over(op, node, rule.as_ref(), followers).await
-        }
-        Action::Switchover { old, node, rule, standbys: followers } => {
-            handover::switch_over(op, old, node, rule.as_ref(), followers).await
+        Action::Failover { node, rule, standbys } => handover::take_over(op, node, rule.as_ref(), standbys).await,
+        Action::Switchover { old, node, rule, standbys } => {
+            handover::switch_over(op, old, node, rule.as_ref(), standbys).await
         }
 
         Action::Follow { standby, upstream } => member::follow(op, standby, upstream).await,
         Action::FollowAll { standbys, upstream } => member::follow_all(op, standbys, upstream).await,
-        Action::Rejoin { node, source, method: way, histories, clients } => {
-            rejoin::rejoin(op, Rejoin { node, source, method: *way, histories, clients }).await
+        Action::Rejoin { node, source, method, histories, clients } => {
+            rejoin::rejoin(op, Rejoin { node, source, method: *method, histories, clients }).await
         }
         Action::Add { name, upstream } => member::add(op, name, upstream).await,
         Action::AddFresh(name) => member::add_fresh(op, name).await,
         Action::Remove { node, upstream } => member::remove(op, node, upstream.as_ref()).await,
 
         Action::Links(faults) => link::set_faults(op, faults).await,
-        Action::SetRegions(places) => region::set_distances(op, places).await,
+        Action::SetRegions(regions) => region::set_distances(op, regions).await,
 
         Action::Conflict(kind, pair) => {
             shared_rows::conflict(op, *kind, pair).await.map(|outcome| OpOutput::ConflictMade(Box::new(outcome)))
         }
         Action::Contend(pair) => shared_rows::contend(op, pair).await.map(OpOutput::Contended),
-        Action::Rehearse { pair, nodes, policy: settling } => shared_rows::rehearse(op, pair, nodes, *settling).await,
+        Action::Rehearse { pair, nodes, policy } => shared_rows::rehearse(op, pair, nodes, *policy).await,
         Action::Diff(pair, None) => shared_rows::diff_items(op, pair).await,
         Action::Diff(pair, Some(table)) => shared_rows::diff::table(op, pair, table).await,
         Action::Resolve { pair, keep, table: None } => shared_rows::resolve_items(op, pair, *keep).await,
         Action::Resolve { pair, keep, table: Some(table) } => shared_rows::resolve::table(op, pair, *keep, table).await,
 
-        Action::Join(placed, settling) => subscriptions::join(op, placed, *settling).await,
+        Action::Join(placed, policy) => subscriptions::join(op, placed, *policy).await,
         Action::Leave(placed) => subscriptions::leave(op, placed).await,
         Action::Reconnect { node, placed } => subscriptions::failover::reconnect(op, node, placed).await,
-        Action::SetConflictPolicy { nodes, policy: settling } => {
-            subscriptions::set_conflict_policy(op, nodes, *settling).await
-        }
+        Action::SetConflictPolicy { nodes, policy } => subscriptions::set_conflict_policy(op, nodes, *policy).await,
         Action::DisableOnError(placed, on) => subscriptions::disable_on_error(op, placed, *on).await,
         Action::Skip { subscription, node, end } => subscriptions::skip(op, subscription, node, *end).await,
         Action::Ddl { text, nodes, placed, lesson } => {

@@ -51,7 +51,6 @@ pub enum WireEvent {
     Error(String),
     /// The program wanted encryption, and gave up without it.
     NeedsEncryption,
-    /// The connection has ended.
     Closed,
 }
 

@@ -100,7 +100,6 @@ impl FromStr for Key {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyInput {
     Key(Key),
-    /// Pasted text.
     Paste(String),
     /// Printable keys that arrive faster than typing: a paste from a terminal without bracketed paste.
     Burst(String),
@@ -149,7 +148,6 @@ pub enum Seek {
 /// What a key asks of the app.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Intent {
-    /// Run this command.
     Command(Command),
     /// Move the lesson.
     Play(Playback),
@@ -168,7 +166,6 @@ pub enum Intent {
     Share(String),
     /// Toggle this pair's "stuck" signal to the teacher.
     Stuck,
-    /// Suspend the program.
     Suspend,
     /// Capture the mouse (true), or release it so that the terminal can select text.
     Mouse(bool),

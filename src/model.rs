@@ -72,7 +72,6 @@ pub struct Group {
     pub nodes: Vec<Node>,
     /// The node that the lab treats as the primary: the one created or promoted last.
     pub primary: Option<NodeName>,
-    /// The cluster's system identifier.
     pub system_identifier: Option<u64>,
     /// The message reported when a node's system identifier changed. After that, writes can no longer be verified.
     pub foreign_node: Option<String>,
@@ -95,7 +94,6 @@ pub struct Group {
     /// Why a standby promoted since the last reset may not have been the most advanced; the first such reason. Which guarantees ended with
     /// that is in the ledger.
     pub unsafe_election: Option<String>,
-    /// The failure detector.
     pub detector: Detector,
     /// Failovers and switchovers, oldest first.
     pub handovers: Vec<Handover>,

@@ -175,7 +175,6 @@ pub fn read_header(bytes: &[u8]) -> Result<(Header, usize), RecordingError> {
     Ok((header, len))
 }
 
-/// A decoded chunk.
 #[derive(Debug)]
 pub struct DecodedChunk {
     /// Its link to the previous member.

@@ -140,7 +140,6 @@ impl Relay {
         self.link.hung_up.send_modify(|times| *times += 1);
     }
 
-    /// The faults in force.
     pub fn faults(&self) -> RelayFaults {
         *self.link.faults.borrow()
     }

@@ -36,9 +36,7 @@ pub struct Report {
     pub verdict: String,
     /// The sentences that explain the verdict.
     pub findings: Vec<String>,
-    /// Counts of writes.
     pub writes: WriteTotals,
-    /// Counts of expectations.
     pub expectations: ExpectationTotals,
     /// From the first request to all standbys streaming, in milliseconds; none when it failed.
     pub bring_up_ms: Option<u64>,
@@ -128,12 +126,10 @@ pub struct TimelineReport {
     pub at_ms: u64,
 }
 
-/// One failover or switchover.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct HandoverReport {
     /// "failover" or "switchover".
     pub kind: String,
-    /// Why.
     pub cause: String,
     /// The old primary.
     pub old: Option<String>,
@@ -194,7 +190,6 @@ pub struct SideReport {
     pub lost_if_it_loses: u64,
 }
 
-/// Counts of writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteTotals {
     /// Attempts.
@@ -225,23 +220,17 @@ impl WriteTotals {
     }
 }
 
-/// Counts of expectations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExpectationTotals {
-    /// That held.
     pub passed: usize,
-    /// That didn't.
     pub failed: usize,
 }
 
-/// One step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StepReport {
-    /// Its name.
     pub name: String,
     /// Its action, like "do" or "expect": docs/report-format.md has them all.
     pub kind: String,
-    /// Whether it succeeded.
     pub ok: bool,
     /// How long it took, in milliseconds.
     pub ms: u64,

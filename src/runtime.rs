@@ -109,7 +109,6 @@ pub struct Owner {
     pub pid: i32,
     /// That process's start time in clock ticks since boot (/proc/PID/stat, field 22): process ids are reused.
     pub pid_start: u64,
-    /// The kernel's boot id.
     pub boot_id: String,
     /// The PID namespace of `pid` (`pid:[4026531836]`); empty if unknown.
     #[serde(default)]
@@ -117,7 +116,6 @@ pub struct Owner {
     /// A hash of the machine's id, because several machines may share an engine; empty if unknown.
     #[serde(default)]
     pub machine: String,
-    /// The user's numeric id.
     pub uid: u32,
 }
 

@@ -160,7 +160,6 @@ pub enum LoadError {
     /// The file can't be read.
     #[error("{path}: {why}")]
     Unreadable {
-        /// The path.
         path: String,
         /// The operating system's message.
         why: String,

@@ -43,14 +43,12 @@ pub use messages::{forward, forward_reads, plan, read_plan};
 pub use pending_writes::Latency;
 pub use readers::{ReadPlan, ReaderPool};
 
-/// The writers' configuration.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WriterConfig {
     /// Where to write; None while no primary is known: the clients wait.
     pub target: Option<SocketAddr>,
     /// The target's name, reported with the first acknowledged write there.
     pub name: String,
-    /// The number of clients.
     pub clients: u32,
     /// Writes per second of all clients together; None: as fast as they are answered.
     pub rate: Option<f64>,
@@ -131,7 +129,6 @@ impl Writers {
         self.thread.set(plan);
     }
 
-    /// The current plan.
     pub fn plan(&self) -> WriterConfig {
         self.thread.plan.borrow().clone()
     }

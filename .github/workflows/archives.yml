@@ -7,7 +7,7 @@ on:
 permissions:
   contents: read
 jobs:
-  # What macOS needs to carry links beside nodes on Linux (docs/platforms.md).
+  # The Linux binaries that macOS needs for sidecar relays (docs/platforms.md).
   relays:
     strategy:
       matrix:

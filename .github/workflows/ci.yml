@@ -13,17 +13,17 @@ jobs:
     steps:
       - uses: actions/checkout@v7.0.1
         with:
-          # What has changed since yesterday is told by the history.
+          # `--changed` needs the history.
           fetch-depth: 0
       - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy
-      # The tests build their own images from Debian's packages, whose signatures this distribution doesn't know by itself.
+      # The tests build their own images from Debian's packages, whose signatures this distribution doesn't trust by default.
       - run: sudo apt-get update && sudo apt-get install -y debootstrap debian-archive-keyring
-      # Some tests need root: they step down to another user, and close the way to this host.
+      # Some tests need root: they drop privileges, and add firewall rules.
       - run: sudo -E env "PATH=$PATH" bash .ci/run
       - if: always()
         uses: actions/upload-artifact@v7.0.0
         with:
-          name: full-set
+          name: extended-suite
           path: target/tmp/full/*/result.md
       - uses: EmbarkStudios/cargo-deny-action@v2.0.17
   macos:

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Makes a PostgreSQL image from Debian's own packages, for machines that reach no image registry.
+# Builds a PostgreSQL image from Debian's own packages, for machines that reach no image registry.
 #
 #   build.sh MAJOR TAG     MAJOR is 17, 18 or 19; TAG is the image's name, such as replab/postgres:17
 #   build.sh --recipe      prints the recipe's hash, which the image carries as the label replab.recipe
@@ -8,11 +8,11 @@
 # Progress goes to stderr as lines `replab-image: phase ...`; at the end the image's id is printed on stdout.
 #
 #   REPLAB_DEBIAN_MIRROR=URL     a Debian mirror, instead of the one in apt's sources
-#   REPLAB_ALLOW_UNSIGNED=1      go on when no key on this machine can check the mirror's signature
-#   REPLAB_BUILD_COMMAND=WORDS   how messages name the way to run this again; replab sets it
+#   REPLAB_ALLOW_UNSIGNED=1      continue when no key on this machine can check the mirror's signature
+#   REPLAB_BUILD_COMMAND=WORDS   the command that messages suggest for a retry; replab sets it
 #   TMPDIR=DIR                   where to work (1000 MB; not mounted noexec or nodev); /var/tmp if unset
 #
-# Exit status: 0 made; 1 failed; 2 wrong use; 3 this version can't be had; 4 the person has to do something first,
+# Exit status: 0 built; 1 failed; 2 usage error; 3 version unavailable; 4 the user must do something first,
 # and the message says what; 130 or 143 interrupted.
 set -euo pipefail
 export LC_ALL=C
@@ -22,7 +22,7 @@ keyring=/usr/share/keyrings/debian-archive-keyring.gpg
 apt_helper=/usr/lib/apt/apt-helper
 locks=/run/replab-image
 uid=999
-# Found out on the way, and global because they are still needed when the script is on its way out.
+# Set during the build; global because the exit handler needs them.
 major='' tag='' again='' slug='' suite='' over='' mirror='' work='' root='' child=''
 
 say() { printf 'replab-image: %s\n' "$*" >&2; }
@@ -30,16 +30,16 @@ phase() { say "phase $*"; }
 die() { local status=$1; shift; say "error: $*"; exit "$status"; }
 recipe() { cat "$here/build.sh" "$here/docker-entrypoint.sh" | sha256sum | cut -d' ' -f1; }
 
-# ---- what to make -----------------------------------------------------------------------------------------------
+# ---- what to build ----------------------------------------------------------------------------------------------
 
-# Which Debian release carries which version. forky is not released yet and may move on to a newer one. What Debian tries out
-# is in experimental, which is no release by itself but lies over sid.
+# Which Debian release carries which version. forky is not released yet and may move on to a newer one. Prereleases
+# are in experimental, which is an overlay on sid, not a complete release.
 choose_suite() {
   case $major in
     17) suite=trixie ;;
     18) suite=forky ;;
     19) suite=sid over=experimental ;;
-    *) die 3 "PostgreSQL $major can't be had this way; these can: 17 (Debian trixie), 18 (Debian forky) and 19 (Debian sid" \
+    *) die 3 "PostgreSQL $major is not available from Debian; available: 17 (Debian trixie), 18 (Debian forky) and 19 (Debian sid" \
       'with experimental)' ;;
   esac
 }
@@ -49,7 +49,7 @@ read_arguments() {
   [ $# -eq 2 ] && [ -n "$2" ] || die 2 'usage: build.sh MAJOR TAG, such as: build.sh 17 replab/postgres:17'
   major=$1 tag=$2
   choose_suite
-  [[ $tag =~ ^[a-z0-9][a-zA-Z0-9._/:-]*$ ]] || die 2 "'$tag' is no image name; such as: replab/postgres:$major"
+  [[ $tag =~ ^[a-z0-9][a-zA-Z0-9._/:-]*$ ]] || die 2 "'$tag' is not a valid image name; example: replab/postgres:$major"
   [[ ${tag##*/} == *:* ]] || tag=$tag:latest
   again=${REPLAB_BUILD_COMMAND:-$here/build.sh $major $tag}
 }
@@ -87,7 +87,7 @@ require_debootstrap() {
 
 # ---- where the packages come from -------------------------------------------------------------------------------
 
-# Prints the archives apt is set up with, from sources.list and .sources files alike, whether their lists are
+# Prints the archives apt is set up with, from both sources.list and .sources files, whether their lists are
 # fetched or not. A list of mirrors in a file (mirror+file:) counts as its first entry.
 apt_archives() {
   command -v apt-get >/dev/null || return 0
@@ -126,7 +126,7 @@ find_mirror() {
 # A mirror's address may hold a user and a password.
 without_secrets() { sed 's,//[^/@ ]*@,//,g'; }
 
-# debootstrap fetches by itself and doesn't know apt's proxy.
+# debootstrap downloads directly and ignores apt's proxy.
 use_apt_proxy() {
   local http='' https=''
   command -v apt-config >/dev/null || return 0
@@ -150,7 +150,7 @@ apt_keys() {
 
 # ---- the file system --------------------------------------------------------------------------------------------
 
-# Runs a command so that it can be stopped with all it started and mounted, and follows what it says.
+# Runs a command so that it can be stopped with all it started and mounted, and follows its output.
 run_apart() {
   local apart=(setsid) inner=(unshare --mount --pid --fork --kill-child)
   ! "${inner[@]}" true 2>/dev/null || apart+=("${inner[@]}")
@@ -167,7 +167,7 @@ run_apart() {
   return "$status"
 }
 
-# Turns debootstrap's many lines into few.
+# Condenses debootstrap's output.
 follow() {
   local line last='' now
   while IFS= read -r line; do
@@ -201,12 +201,12 @@ bootstrap_with() {
   DEBIAN_FRONTEND=noninteractive DPKG_FORCE=unsafe-io run_apart debootstrap "${args[@]}"
 }
 
-# What debootstrap says when it lacks the key, and when the signature is wrong. Its sqv variant doesn't tell one from the other.
+# debootstrap's messages for a missing key and a bad signature. Its sqv variant doesn't distinguish them.
 no_key() { grep -qE '^E: (Release signed by unknown key|Error executing .* signature|.*keyring)' "$work/log"; }
 refused() { no_key || grep -q '^E: Invalid Release signature' "$work/log"; }
 
-# A signature that no key here can check is no reason to do without: who stands between this machine and the mirror could
-# have put it there. So that is left to the person. A wrong signature is an error whatever the person says.
+# An unverifiable signature is no reason to skip verification: an attacker between this machine and the mirror could
+# have put it there. So the user decides. A bad signature is always an error.
 bootstrap() {
   ! bootstrap_with --keyring="$keyring" --force-check-gpg || return 0
   refused || explain_failure
@@ -217,14 +217,14 @@ bootstrap() {
   [ "${REPLAB_ALLOW_UNSIGNED-}" = 1 ] ||
     die 4 "no key on this machine can check Debian $suite." \
       'Run: apt-get update && apt-get install -y debian-archive-keyring.' \
-      "If that doesn't help and you trust the mirror and the way to it: REPLAB_ALLOW_UNSIGNED=1 $again"
+      "If that doesn't help and you trust the mirror and the network: REPLAB_ALLOW_UNSIGNED=1 $again"
   say 'warning: the packages are NOT checked against a signature (REPLAB_ALLOW_UNSIGNED=1)'
   bootstrap_with --no-check-gpg || explain_failure
 }
 
-# PostgreSQL from what lies over the release, and nothing else of it, by the new system's own apt, which checks it with the keys
-# that came with the release. Debian gives its lists a date until which they are good; whether that counts is what this
-# machine's apt says.
+# Installs only PostgreSQL from the overlay, using the new system's apt, which checks it with the keys
+# that came with the release. Debian's package lists have an expiry date; whether it is enforced follows this
+# machine's apt configuration.
 install_over() {
   [ -n "$over" ] || return 0
   printf 'deb %s %s main\n' "$mirror" "$over" >>"$root/etc/apt/sources.list"
@@ -240,7 +240,7 @@ install_over() {
   DEBIAN_FRONTEND=noninteractive run_apart sh -ec '
     mount -t proc proc "$1/proc"
     status=0
-    # A TMPDIR of this machine is no folder of the new system.
+    # A TMPDIR of this machine does not exist in the new system.
     chroot "$1" env -u TMPDIR sh -ec "
       here=\"-q -o Acquire::https::CaInfo=/tmp/trusted.crt -o Acquire::Check-Valid-Until=$3 -o Dpkg::Use-Pty=0\"
       apt-get \$here update
@@ -250,7 +250,7 @@ install_over() {
   rm "$root/usr/sbin/policy-rc.d" "$root/etc/apt/preferences.d/replab"
 }
 
-# If the release no longer has this version, the lists that were fetched tell which it has.
+# If the release no longer has this version, the fetched lists show which it has.
 explain_failure() {
   local has
   has=$(cat "$root"/var/lib/apt/lists/*_Packages 2>/dev/null |
@@ -266,7 +266,7 @@ explain_failure() {
 
 # ---- from Debian's layout to the official image's ---------------------------------------------------------------
 
-# A free id below 1000, for whoever has 999 already.
+# A free id below 1000, for the current owner of 999.
 free_id() {
   local id=998
   while cut -d: -f3 "$root/etc/passwd" "$root/etc/group" | grep -qx "$id"; do id=$((id - 1)); done
@@ -277,7 +277,7 @@ free_id() {
 renumber() {
   local file=$root/etc/$1 name=$2 new=$3 old
   old=$(awk -F: -v n="$name" '$1 == n { print $3 }' "$file")
-  [ -n "$old" ] || die 1 "the packages made no $name in $1"
+  [ -n "$old" ] || die 1 "the packages created no $name in $1"
   [ "$old" != "$new" ] || return 0
   local holder
   holder=$(awk -F: -v i="$new" '$3 == i { print $1 }' "$file")
@@ -294,7 +294,7 @@ renumber() {
   cat "$work/ids" >"$file"
 }
 
-# Debian makes a cluster when the package is installed; here the entry point makes one, from the container's settings.
+# Debian creates a cluster when the package is installed; here the entry point creates one, from the container's settings.
 drop_debian_cluster() {
   rm -rf "$root/etc/postgresql" "${root:?}/var/lib/postgresql" "$root/var/log/postgresql"
   mkdir -p "$root/etc/postgresql-common"
@@ -317,7 +317,7 @@ lay_out() {
   sed -ri "s/^#?(listen_addresses) *=.*/\1 = '*'/" "$root/usr/share/postgresql/$major/postgresql.conf.sample"
 }
 
-# Neither what only a person at a terminal would read, nor what the machine that built it left behind. The just-in-time
+# Removes documentation and files left by the build machine. The just-in-time
 # compiler goes too, which one of Debian's two versions ships apart anyway: 150 MB, and no plan needs it.
 slim() {
   rm -rf "$root"/var/lib/apt/lists/* "$root"/var/cache/apt/* "$root"/var/cache/debconf/*-old "$root"/var/log/* \
@@ -343,7 +343,7 @@ architecture() {
   case $arch in armel | armhf) echo arm ;; i386) echo 386 ;; ppc64el) echo ppc64le ;; *) echo "$arch" ;; esac
 }
 
-# What the engine is to know about the image, as the official image tells it. docker import can't set a stop signal,
+# The image's configuration, matching the official image's. docker import can't set a stop signal,
 # so the image is written in the form that docker save has, and loaded.
 image_config() {
   local now data=/var/lib/postgresql/data volume=/var/lib/postgresql/data
@@ -413,7 +413,7 @@ clean_up() {
   exit "$status"
 }
 
-# One build of a tag at a time. Whoever waited and finds the image made by then has nothing left to do.
+# One build of a tag at a time. A build that waited has nothing to do if the image was built meanwhile.
 take_turn() {
   mkdir -p "$locks"
   exec 9>>"$locks/$slug.lock"
@@ -426,7 +426,7 @@ take_turn() {
   exit 0
 }
 
-# A directory of its own, after removing what a killed build of the same tag may have left.
+# Creates a work directory, after removing what a killed build of the same tag may have left.
 make_work() {
   local base=${TMPDIR:-/var/tmp} left free
   for left in "$base/replab-image.$slug".*; do
@@ -434,7 +434,7 @@ make_work() {
   done
   free=$(df -Pm "$base" | awk 'NR == 2 { print $4 }')
   [ "$free" -ge 1000 ] ||
-    die 4 "needs 1000 MB in $base, where $free are free. Name another place: TMPDIR=DIR $again"
+    die 4 "needs 1000 MB in $base, where $free are free. Choose another directory: TMPDIR=DIR $again"
   work=$(mktemp -d "$base/replab-image.$slug.XXXXXXXX")
   root=$work/root
 }

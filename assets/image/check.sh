@@ -3,8 +3,8 @@
 #
 #   check.sh TAG
 #
-# Prints one line for each promise; exits 1 when one is broken, 2 when it could not be checked. Everything it starts
-# carries a label of its own and is removed on the way out.
+# Prints one line for each check; exits 1 when one fails, 2 when it could not be checked. Everything it starts
+# carries a unique label and is removed on exit.
 set -uo pipefail
 shopt -s extglob
 

@@ -6,7 +6,7 @@ set -Eeo pipefail
 say() { printf 'docker-entrypoint: %s\n' "$*" >&2; }
 die() { say "error: $*"; exit 1; }
 
-# NAME or, when NAME_FILE is set, the content of that file; both at once is a mistake. $2 is the default.
+# NAME or, when NAME_FILE is set, the content of that file; setting both is an error. $2 is the default.
 from_env_or_file() {
   local name=$1 file="${1}_FILE" value=${2-}
   if [ -n "${!name-}" ] && [ -n "${!file-}" ]; then
@@ -32,10 +32,10 @@ only_prints() {
 }
 
 # The directories the server needs. As root they are also handed to postgres; unprivileged, what can't be done is
-# left as it is, and the server says what it misses.
+# left as it is, and the server reports what is missing.
 make_directories() {
   local wal=${POSTGRES_INITDB_WALDIR-}
-  mkdir -p "$PGDATA" ${wal:+"$wal"} || die "cannot make $PGDATA"
+  mkdir -p "$PGDATA" ${wal:+"$wal"} || die "cannot create $PGDATA"
   chmod 0700 "$PGDATA" 2>/dev/null || :
   mkdir -p /var/run/postgresql 2>/dev/null || :
   chmod 3777 /var/run/postgresql 2>/dev/null || :
@@ -52,7 +52,7 @@ require_password() {
     *:)
       die "PGDATA is empty and no superuser password is given.
   Set one:              docker run -e POSTGRES_PASSWORD=... ...
-  or do without, where nobody else reaches the port: docker run -e POSTGRES_HOST_AUTH_METHOD=trust ..." ;;
+  or use no password, if only you can reach the port: docker run -e POSTGRES_HOST_AUTH_METHOD=trust ..." ;;
   esac
 }
 
@@ -89,7 +89,7 @@ init_database() {
   printf '\nhost all all all %s\n' "$method" >>"$PGDATA/pg_hba.conf"
 }
 
-# A server for the set-up only: not on the network, so that nobody takes it for the real one.
+# A temporary server for setup: it doesn't listen on TCP, so clients can't take it for the real one.
 start_temporary() {
   NOTIFY_SOCKET='' "$@" -c listen_addresses='' -p 5432 &
   temporary=$!
@@ -142,7 +142,7 @@ use_temporary() {
   run_init_files "$@"
 }
 
-# Everything an empty PGDATA needs. The temporary server is spared when there is nothing for it to do.
+# Everything an empty PGDATA needs. The temporary server is skipped when there is nothing for it to do.
 set_up() {
   from_env_or_file POSTGRES_PASSWORD
   from_env_or_file POSTGRES_USER postgres

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Makes the recordings that are shipped: lessons played on the screen at a reader's pace, in Docker on PostgreSQL 18.
+# Creates the bundled recordings: lessons played on the screen at a reader's pace, in Docker on PostgreSQL 18.
 #
 #   assets/recordings/record.sh target/release/replab [LESSON...]
 #
@@ -14,15 +14,15 @@ for lesson in "$@"; do
     screen="replab-record-$$"
     file="$here/$lesson.replab"
     state=$(mktemp -d)
-    # Makes the templates, so that the recording doesn't begin with that.
+    # Builds the templates first, to keep that out of the recording.
     XDG_STATE_HOME=$state "$replab" play "$lesson" --runtime docker --postgres 18 --headless --quiet
     tmux new-session -d -s "$screen" -x 120 -y 40 \
         "XDG_STATE_HOME='$state' COLORTERM=truecolor LC_ALL=C.UTF-8 '$replab' play $lesson --runtime docker --postgres 18 --record '$file'"
     shows() { tmux capture-pane -p -t "$screen" | grep -q "$1"; }
     tries=0
-    until shows "goes on\|Your turn"; do
+    until shows "continues\|Your turn"; do
         tries=$((tries + 1))
-        [ $tries -lt 120 ] || { echo "$lesson doesn't begin" >&2; tmux kill-session -t "$screen"; exit 1; }
+        [ $tries -lt 120 ] || { echo "$lesson did not start" >&2; tmux kill-session -t "$screen"; exit 1; }
         sleep 1
     done
     # A reader needs some seconds for each text; a question is answered with the second choice.
@@ -30,11 +30,11 @@ for lesson in "$@"; do
         sleep 4
         if shows "1 to [0-9].* answers"; then
             tmux send-keys -t "$screen" 2
-        elif shows "Space *goes on\|Your turn"; then
+        elif shows "Space *continues\|Your turn"; then
             tmux send-keys -t "$screen" Space
         fi
         tries=$((tries + 1))
-        [ $tries -lt 200 ] || { echo "$lesson doesn't end" >&2; tmux kill-session -t "$screen"; exit 1; }
+        [ $tries -lt 200 ] || { echo "$lesson did not finish" >&2; tmux kill-session -t "$screen"; exit 1; }
     done
     sleep 3
     tmux send-keys -t "$screen" q

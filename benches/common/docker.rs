@@ -125,9 +125,9 @@ pub async fn mesh(engine: &Engine, template: &str, count: usize) -> Run<f64> {
                  -c 'listen_addresses=*' -c unix_socket_directories=/tmp -c track_commit_timestamp=on";
     try_join_all(nodes.iter().map(|(name, port)| person.run(name, *port, serve))).await?;
     let servers = try_join_all(nodes.iter().map(|(_, port)| session_in(*port, CONTROL_ROLE, DATABASE))).await?;
-    let ways =
+    let subscriptions =
         |to: usize| (0..count).filter(move |from| *from != to).map(move |from| (from, format!("n{from}_to_n{to}")));
-    // A slot waits for the transactions that run: so they are there before the first subscription is made.
+    // Creating a slot waits for running transactions, so create all slots before the first subscription.
     let slots = |from: usize| (0..count).filter(move |to| *to != from).map(move |to| format!("n{from}_to_n{to}"));
     try_join_all((0..count).map(async |from| {
         for slot in slots(from) {
@@ -137,9 +137,10 @@ pub async fn mesh(engine: &Engine, template: &str, count: usize) -> Run<f64> {
     }))
     .await?;
     try_join_all((0..count).map(async |to| {
-        for (from, name) in ways(to) {
-            let way = format!("host=n{from} user={CONTROL_ROLE} dbname={DATABASE} sslmode=disable gssencmode=disable");
-            servers[to].batch_execute(&sql::create_subscription(&name, &way, "none", false)).await?;
+        for (from, name) in subscriptions(to) {
+            let conninfo =
+                format!("host=n{from} user={CONTROL_ROLE} dbname={DATABASE} sslmode=disable gssencmode=disable");
+            servers[to].batch_execute(&sql::create_subscription(&name, &conninfo, "none", false)).await?;
         }
         Ok::<_, BenchError>(())
     }))

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::Run;
 
-/// The first seconds (startup and settling), and the last ones (the end), come once or never.
+/// The first seconds (startup and warm-up), and the last ones (the end), come once or never.
 const START_US: u64 = 4_000_000;
 const END_US: u64 = 2_000_000;
 /// Fields of a sample that are positions in the WAL.
@@ -27,7 +27,8 @@ pub struct LoopedRecording {
 impl LoopedRecording {
     /// Of a whole recording's messages.
     pub fn of(all: Vec<(Stamp, Msg)>) -> Run<Self> {
-        let live = all.iter().find(|(_, msg)| matches!(msg, Msg::Wrote(_))).ok_or("nobody wrote")?.0.0 + START_US;
+        let live = all.iter().find(|(_, msg)| matches!(msg, Msg::Wrote(_))).ok_or("the recording has no writes")?.0.0
+            + START_US;
         let end = all.last().map_or(0, |(at, _)| at.0).saturating_sub(END_US);
         let span = end.checked_sub(live).filter(|span| *span > 0).ok_or("the lab was too short")?;
         let (mut before, mut middle) = (all, Vec::new());

@@ -142,7 +142,7 @@ impl Bench {
         }
     }
 
-    /// The same measurement of `N` sides, round by round in turning order. What `measure` gives is a time or a rate.
+    /// The same measurement of `N` sides, round by round in rotating order. What `measure` gives is a time or a rate.
     pub async fn alternate<const N: usize>(
         &mut self,
         rounds: usize,
@@ -178,7 +178,7 @@ impl Bench {
     }
 }
 
-/// The program itself, built beside the benches.
+/// The replab binary, built in the same target directory.
 pub fn program() -> Run<PathBuf> {
     let benches = std::env::current_exe()?;
     let program = benches.ancestors().nth(2).map(|dir| dir.join("replab")).filter(|program| program.is_file());

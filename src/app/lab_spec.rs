@@ -56,7 +56,7 @@ impl LabSpec {
         Self::lesson_with_solution(common, name, 1)
     }
 
-    /// `way` is the number of the built-in solution that a lesson uses when it plays without a learner.
+    /// `solution` is the number of the built-in solution that a lesson uses when it plays without a learner.
     pub(super) fn lesson_with_solution(common: &GlobalOptions, name: &str, solution: u32) -> Result<Self, LoadError> {
         let edition = Edition { solution, ..Edition::default() };
         let scenario = scenario::load_for(name, edition)?;

@@ -47,11 +47,11 @@ fn write_to(mut to: impl Write + IsTerminal, text: &str) -> io::Result<()> {
     }
 }
 
-/// Prints on standard output. Fails with [`exit::NOBODY_READS`] once the pipe is closed, even if `text` is empty.
+/// Prints on standard output. Fails with [`exit::BROKEN_PIPE`] once the pipe is closed, even if `text` is empty.
 pub fn print_or_exit(text: &str) -> Result<()> {
     match write_to(io::stdout().lock(), text) {
-        Err(e) if e.kind() == BrokenPipe => Err(EarlyExit(exit::NOBODY_READS).into()),
-        Ok(()) if text.is_empty() && is_stdout_closed() => Err(EarlyExit(exit::NOBODY_READS).into()),
+        Err(e) if e.kind() == BrokenPipe => Err(EarlyExit(exit::BROKEN_PIPE).into()),
+        Ok(()) if text.is_empty() && is_stdout_closed() => Err(EarlyExit(exit::BROKEN_PIPE).into()),
         other => Ok(other?),
     }
 }

@@ -26,10 +26,8 @@ pub struct LessonCompletion {
     pub done: String,
     /// The number of completions.
     pub times: u32,
-    /// Expectations that passed.
     #[serde(rename = "held")]
     pub passed: usize,
-    /// Expectations that failed.
     pub failed: usize,
     /// Questions answered correctly.
     #[serde(rename = "right")]

@@ -90,7 +90,7 @@ pub async fn find(
             Ok(programs) => {
                 let dir = programs.dir().display().to_string();
                 if let Some(first) = tried.first() {
-                    inform(common, &format!("{first}; using the programs in {dir}"));
+                    print_notice(common, &format!("{first}; using the programs in {dir}"));
                 }
                 match process_runtime(common, programs, &dirs, &lab).await {
                     Ok(runtime) => return Ok((runtime, info("process", dir))),
@@ -158,7 +158,7 @@ async fn programs(required: &Requirements<'_>, dirs: &Dirs, lab: &str) -> Result
         }
     } else {
         let dir = dirs.cache.display();
-        inform(common, &format!("no PostgreSQL here: {} fetches it into {dir} ({size} MB, once)", client.name));
+        print_notice(common, &format!("no PostgreSQL here: {} fetches it into {dir} ({size} MB, once)", client.name));
     }
     let owner = owner::current(lab.to_owned());
     fetch::fetch(&client, dirs, &owner, wanted, &progress_printer(common)).await.map_err(|mut why| {
@@ -213,7 +213,7 @@ async fn process_runtime(
     lab: &str,
 ) -> Result<AnyRuntime, RuntimeError> {
     if let Some(warning) = programs.warning() {
-        inform(common, warning);
+        print_notice(common, warning);
     }
     capacity::check_limits(true)?;
     let runtime = ProcessRuntime::new(owner::current(lab), dirs, programs)?;
@@ -233,7 +233,7 @@ pub(super) fn hint(error: &RuntimeError) -> String {
     error.hint.as_ref().map_or(String::new(), |hint| format!("; {hint}"))
 }
 
-fn inform(common: &GlobalOptions, text: &str) {
+fn print_notice(common: &GlobalOptions, text: &str) {
     if !common.quiet {
         // A message that can't be shown changes nothing.
         drop(print_message(text.trim()));
@@ -262,7 +262,7 @@ async fn engine_and_image(
         }
     };
     if let Some(warning) = &image.warning {
-        inform(common, warning);
+        print_notice(common, warning);
     }
     if required.needs.freezer
         && engine.may_lack_freezer().await
@@ -309,7 +309,7 @@ async fn get_image(common: &GlobalOptions, engine: &Engine, choice: &ImageChoice
                 Some(name) => format!("the image {name} isn't here"),
                 None => format!("no image for PostgreSQL {} is here", choice.major),
             };
-            inform(common, &format!("{missing}: pulling it"));
+            print_notice(common, &format!("{missing}: pulling it"));
             match docker::pull(engine, choice, &progress).await {
                 Ok(image) => return Ok(image),
                 Err(why) => why,
@@ -321,7 +321,10 @@ async fn get_image(common: &GlobalOptions, engine: &Engine, choice: &ImageChoice
         let hint = why.hint.map_or(refusal.clone(), |hint| format!("{hint}; {refusal}"));
         return Err(RuntimeError { hint: Some(hint), ..why });
     }
-    inform(common, &format!("{why}: building the image from Debian's packages; this takes a minute or two, once"));
+    print_notice(
+        common,
+        &format!("{why}: building the image from Debian's packages; this takes a minute or two, once"),
+    );
     if confirm("Build it now?".to_owned()).await == Some(false) {
         return Err(why.with_hint("you chose not to build it"));
     }

@@ -46,7 +46,6 @@ const MAX_REQUEST_BYTES: u64 = 64 << 10;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for a client to read a line.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum concurrent clients.
 const MAX_CLIENTS: usize = 16;
 
 /// The first line of a client.
@@ -377,7 +376,7 @@ async fn serve(stream: UnixStream, mut service: SocketService) -> io::Result<()>
     };
     let (reply, answer) = oneshot::channel();
     let sent = service.requests.send(PendingRequest { action, reply }).await;
-    // If the lab has ended, the closed connection tells the client.
+    // If the lab has ended, the closed connection notifies the client.
     let (Ok(()), Ok(reply)) = (sent, answer.await) else { return Ok(()) };
     send(&mut out, &json_line(&SocketResponse::Done(reply))).await
 }

@@ -203,7 +203,7 @@ impl<R: Runtime> LiveScreen<'_, R> {
 
     fn abort_playback(&mut self, why: String) {
         self.past = None;
-        self.screen.view.notify(Tone::Bad, unreadable(why).to_string());
+        self.screen.view.notify(Tone::Bad, unreadable_recording(why).to_string());
     }
 
     /// Without an address the prompt suggests one: the user chooses where the lab listens.
@@ -229,13 +229,13 @@ pub async fn replay(
     ended: &mut ShutdownSignal,
 ) -> Result<()> {
     let mut screen = Screen::enter(common)?;
-    let mut playhead = Playhead::at(index, source, Stamp(0)).map_err(unreadable)?;
-    playhead.control(Seek::Play, index, source).map_err(unreadable)?;
+    let mut playhead = Playhead::at(index, source, Stamp(0)).map_err(unreadable_recording)?;
+    playhead.control(Seek::Play, index, source).map_err(unreadable_recording)?;
     if let Some(why) = &index.damage {
         screen.view.notify(Tone::Bad, why.clone());
     }
     loop {
-        playhead.advance(index, source).map_err(unreadable)?;
+        playhead.advance(index, source).map_err(unreadable_recording)?;
         screen.view.past = Some(playhead.position(index, false));
         screen.draw_lab(playhead.lab())?;
         let input = tokio::select! {
@@ -244,12 +244,12 @@ pub async fn replay(
         };
         match screen.key(playhead.lab(), input)? {
             Some(Intent::Seek(Seek::Leave) | Intent::Quit(_)) => return Ok(()),
-            Some(Intent::Seek(control)) => playhead.control(control, index, source).map_err(unreadable)?,
+            Some(Intent::Seek(control)) => playhead.control(control, index, source).map_err(unreadable_recording)?,
             _ => {}
         }
     }
 }
 
-fn unreadable(why: String) -> color_eyre::Report {
+fn unreadable_recording(why: String) -> color_eyre::Report {
     eyre!("the recording can't be read: {why}")
 }

@@ -23,16 +23,16 @@ macro_rules! kinds {
 }
 
 kinds! {
-    "kill" false "SIGKILL of a standby, sometimes of the primary" => |d, c| vec![now(format!("kill {}", any_node(d, c, 30)))];
-    "stop" false "a clean shutdown of a standby" => |d, c| vec![now(format!("stop {}", standby(d, c)))];
-    "freeze" false "a standby is frozen, sometimes the primary" => |d, c| vec![now(format!("freeze {}", any_node(d, c, 30)))];
-    "replay" false "replay is paused on a standby" => |d, c| vec![now(format!("replay pause {}", standby(d, c)))];
+    "kill" false "SIGKILL of a standby, sometimes of the primary" => |d, c| vec![immediate(format!("kill {}", any_node(d, c, 30)))];
+    "stop" false "a clean shutdown of a standby" => |d, c| vec![immediate(format!("stop {}", standby(d, c)))];
+    "freeze" false "a standby is frozen, sometimes the primary" => |d, c| vec![immediate(format!("freeze {}", any_node(d, c, 30)))];
+    "replay" false "replay is paused on a standby" => |d, c| vec![immediate(format!("replay pause {}", standby(d, c)))];
     "cut" false "a link is cut: in both directions, in one, from the clients, or between the primary and several standbys" => cut;
-    "isolate" false "a node, or the clients, are cut off from everything else" => |d, c| vec![now(format!("isolate {}", any_node_or_clients(d, c)))];
-    "refuse" false "connections to the primary are refused" => |d, c| vec![now(format!("refuse {} {}", peer_of_primary(d, c), c.primary))];
+    "isolate" false "a node, or the clients, are cut off from everything else" => |d, c| vec![immediate(format!("isolate {}", any_node_or_clients(d, c)))];
+    "refuse" false "connections to the primary are refused" => |d, c| vec![immediate(format!("refuse {} {}", peer_of_primary(d, c), c.primary))];
     "slow" false "a link is slow, with jitter" => slow;
-    "throttle" false "a link's bandwidth is limited" => |d, c| vec![now(format!("throttle {} {} {}kB/s", c.primary, peer_of_primary(d, c), 64 << d.below(4)))];
-    "release" false "commits that wait for a standby are cancelled, or their sessions terminated" => |d, _| vec![now((if d.chance(60) { "cancel" } else { "terminate" }).to_owned())];
+    "throttle" false "a link's bandwidth is limited" => |d, c| vec![immediate(format!("throttle {} {} {}kB/s", c.primary, peer_of_primary(d, c), 64 << d.below(4)))];
+    "release" false "commits that wait for a standby are cancelled, or their sessions terminated" => |d, _| vec![immediate((if d.chance(60) { "cancel" } else { "terminate" }).to_owned())];
     "failover" true "the primary is killed, frozen or cut off, and replaced by an election" => failover;
     "switchover" true "a planned switchover to a standby" => |d, c| vec![delayed(format!("switchover {}", standby(d, c)), 0, 1_000)];
     "auto" true "automatic failover is enabled, and the primary is killed, frozen or cut off" => auto;
@@ -54,7 +54,7 @@ impl ChaosFaultKind {
     }
 }
 
-fn now(text: String) -> ChaosAction {
+fn immediate(text: String) -> ChaosAction {
     delayed(text, 0, 0)
 }
 
@@ -82,20 +82,20 @@ fn peer_of_primary<'a>(rng: &mut SeededRng, roles: &'a NodeRoles) -> &'a str {
 
 fn cut(rng: &mut SeededRng, roles: &NodeRoles) -> Vec<ChaosAction> {
     let (p, other) = (&roles.primary, peer_of_primary(rng, roles).to_owned());
-    vec![now(match rng.below(5) {
+    vec![immediate(match rng.below(5) {
         0 => format!("cut {p} -> {other}"),
         1 => format!("cut {other} -> {p}"),
-        2 => format!("cut {p} | {}", several(rng, roles)),
+        2 => format!("cut {p} | {}", some_standbys(rng, roles)),
         _ => format!("cut {p} {other}"),
     })]
 }
 
-fn several(rng: &mut SeededRng, roles: &NodeRoles) -> String {
+fn some_standbys(rng: &mut SeededRng, roles: &NodeRoles) -> String {
     let count = rng.between(2, roles.standbys.len().max(2) as u64) as usize;
-    spaced(&rng.sample(&roles.standbys, count))
+    join_names(&rng.sample(&roles.standbys, count))
 }
 
-fn spaced(names: &[NodeName]) -> String {
+fn join_names(names: &[NodeName]) -> String {
     names.iter().map(NodeName::as_str).collect::<Vec<_>>().join(" ")
 }
 
@@ -103,25 +103,25 @@ fn slow(rng: &mut SeededRng, roles: &NodeRoles) -> Vec<ChaosAction> {
     let delay = 10 * rng.between(1, 15);
     let jitter = rng.below(delay / 2 + 1);
     let jitter = if jitter > 0 { format!(" ±{jitter}ms") } else { String::new() };
-    vec![now(format!("slow {} {} {delay}ms{jitter}", roles.primary, peer_of_primary(rng, roles)))]
+    vec![immediate(format!("slow {} {} {delay}ms{jitter}", roles.primary, peer_of_primary(rng, roles)))]
 }
 
 fn primary_fault(rng: &mut SeededRng, roles: &NodeRoles) -> String {
     match rng.below(5) {
         0 => format!("freeze {}", roles.primary),
         1 => format!("isolate {}", roles.primary),
-        2 => format!("cut {} | {}", roles.primary, spaced(&roles.standbys)),
+        2 => format!("cut {} | {}", roles.primary, join_names(&roles.standbys)),
         _ => format!("kill {}", roles.primary),
     }
 }
 
 fn failover(rng: &mut SeededRng, roles: &NodeRoles) -> Vec<ChaosAction> {
-    vec![now(primary_fault(rng, roles)), delayed("failover".to_owned(), rng.between(0, 900), 2_000)]
+    vec![immediate(primary_fault(rng, roles)), delayed("failover".to_owned(), rng.between(0, 900), 2_000)]
 }
 
 fn auto(rng: &mut SeededRng, roles: &NodeRoles) -> Vec<ChaosAction> {
     let timeout = rng.pick(&["300ms", "500ms", "1s"]).copied().unwrap_or("1s");
-    let watch = now(format!("auto-failover on timeout {timeout}"));
+    let watch = immediate(format!("auto-failover on timeout {timeout}"));
     // The detector must have seen the primary healthy once.
     vec![watch, delayed(primary_fault(rng, roles), rng.between(400, 900), 0)]
 }

@@ -24,11 +24,9 @@ use crate::pg::secret::{Passwords, Secret, TemplateKey};
 use crate::runtime::versions::major_of;
 use crate::runtime::{NodePath, Nodes, RuntimeError};
 
-/// Per-node state.
 #[derive(Clone, Debug)]
 pub(super) struct NodeHandle {
     pub(super) control: Control,
-    /// Stops its sampler.
     pub(super) sampler_token: CancellationToken,
     /// The node that it follows, for its link and its slot.
     pub(super) upstream: Option<NodeName>,
@@ -37,7 +35,6 @@ pub(super) struct NodeHandle {
 /// One lab: its runtime, and everything that its actions share.
 #[derive(Debug)]
 pub struct Context<R: Nodes> {
-    /// Runs the nodes.
     pub runtime: R,
     pub id: String,
     pub passwords: Passwords,

@@ -120,7 +120,6 @@ async fn start(lab: &Context<impl Power>, node: &NodeName, upstream: Option<&Nod
     Ok(control)
 }
 
-/// Starts a node's sampler.
 pub fn spawn_sampler(lab: &Context<impl Nodes>, node: &NodeName) {
     if let Some(handle) = lab.nodes().get(node) {
         let subscribes = lab.cluster.has_groups.load(Ordering::Relaxed);

@@ -27,7 +27,6 @@ impl<R: Nodes> Operation<R> {
         Self::new(&self.lab, self.id)
     }
 
-    /// Reports progress.
     pub async fn report_progress(&self, report_progress: Milestone) {
         self.lab.notify(Msg::Reached(self.id, report_progress)).await;
     }

@@ -8,7 +8,6 @@ use crate::drive::{Failure, Result};
 use crate::model::nodes::sample::Sample;
 use crate::pg::control::Control;
 
-/// The default polling interval.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(4);
 /// A sample shows a reload within this.

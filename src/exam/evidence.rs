@@ -224,7 +224,7 @@ impl Evidence {
                 _ => "Reconnect after an error, to the address that follows the primary or to a list of all hosts.",
             };
             let writes = if is_late { "No write" } else { "Only some writes" };
-            return Some((format!("{writes} succeeded within {limit}.{}", hanging(metrics)), advice));
+            return Some((format!("{writes} succeeded within {limit}.{}", hanging_note(metrics)), advice));
         }
         (!self.fault.reads.is_empty()).then(|| {
             let advice = "Let readers reconnect and accept any server: target_session_attrs=prefer-standby.";
@@ -240,7 +240,7 @@ impl Evidence {
     }
 }
 
-fn hanging(metrics: &TrialMetrics) -> String {
+fn hanging_note(metrics: &TrialMetrics) -> String {
     match metrics.hanging_connections as u64 {
         0 => String::new(),
         n => format!(

@@ -121,7 +121,6 @@ pub enum ParseCommandError {
     /// The verb is right, the arguments are not.
     #[error("usage: {verb} {usage} ({help})")]
     Usage {
-        /// The verb.
         verb: &'static str,
         /// Its arguments.
         usage: &'static str,
@@ -196,7 +195,6 @@ pub enum Origin {
     User,
     /// A step of a lesson.
     Script,
-    /// The lab itself.
     #[default]
     Lab,
     /// Another program, through the lab's socket (`replab do`), with the number of its request.

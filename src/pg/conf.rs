@@ -67,7 +67,7 @@ host  all         all         all          scram-sha-256
 ";
 
 const HBA_ISOLATED: &str = "\
-# Laid down by replab: this server is only read, and nobody may follow it.
+# Laid down by replab: this server is only read, and no standby may follow it.
 host  lab,postgres replab all scram-sha-256
 ";
 

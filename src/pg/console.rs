@@ -36,9 +36,7 @@ impl Default for QueryLimits {
 /// One server message, sanitized for a terminal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServerMessage {
-    /// A result.
     Rows {
-        /// Names of the columns.
         columns: Vec<String>,
         /// The first rows; None is NULL.
         rows: TextRows,

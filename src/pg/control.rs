@@ -149,7 +149,7 @@ impl Control {
         for password in passwords.into_iter().chain(again) {
             match ControlSession::connect(address, &password, limit).await {
                 Ok(session) => {
-                    self.prefer(&password);
+                    self.prefer_password(&password);
                     return Ok(session);
                 }
                 Err(error) if error.is_wrong_password() => refused = error,
@@ -160,7 +160,7 @@ impl Control {
     }
 
     /// Puts a password that works first, so that the server's log doesn't fill with refused log-ins.
-    fn prefer(&self, password: &Secret) {
+    fn prefer_password(&self, password: &Secret) {
         let passwords = &mut self.access().passwords;
         passwords.retain(|other| other != password);
         passwords.insert(0, password.clone());

@@ -179,7 +179,7 @@ impl ProtocolTracker {
         // A portal that is suspended has no tag.
         let has_rows = ["select", "copy", ""].contains(&verb.as_str());
         if WRITES.contains(&verb.as_str()) || (has_rows && statement.writes) {
-            self.wrote(statement).inserts |= verb == "insert" && !tag.ends_with(" 0") && !statement.upserts;
+            self.record_write(statement).inserts |= verb == "insert" && !tag.ends_with(" 0") && !statement.upserts;
             return None;
         }
         match verb.as_str() {
@@ -189,7 +189,7 @@ impl ProtocolTracker {
         }
     }
 
-    fn wrote(&mut self, statement: StatementInfo) -> &mut TransactionWrites {
+    fn record_write(&mut self, statement: StatementInfo) -> &mut TransactionWrites {
         let is_new = std::mem::replace(&mut self.last, statement.hash) != statement.hash || self.writes.is_none();
         let writes = self.writes.get_or_insert_default();
         if is_new {
@@ -215,7 +215,7 @@ impl ProtocolTracker {
         for request in std::mem::take(&mut self.pending) {
             let statement = request.statement().unwrap_or_default();
             if statement.writes {
-                self.wrote(statement);
+                self.record_write(statement);
             }
             self.in_transaction = (self.in_transaction || statement.begins) && !statement.commits;
             if !self.in_transaction && !matches!(request, PendingQuery::Execute(_)) {

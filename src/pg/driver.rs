@@ -72,10 +72,10 @@ impl Driver {
     /// Writes or reads 100 rows with this method. Returns the statement that it prepared, if any: dropping it sends one more message.
     pub async fn run_technique(&self, technique: Technique) -> Result<Option<Statement>, ControlError> {
         match technique {
-            Technique::Single => self.each(compare::insert).await?,
+            Technique::Single => self.execute_per_row(compare::insert).await?,
             Technique::Transaction => {
                 self.run("BEGIN").await?;
-                self.each(compare::insert).await?;
+                self.execute_per_row(compare::insert).await?;
                 self.run("COMMIT").await?;
             }
             Technique::Prepared => {
@@ -101,7 +101,7 @@ impl Driver {
             }
             Technique::NPlusOne => {
                 self.run(compare::PARENTS).await?;
-                self.each(compare::child).await?;
+                self.execute_per_row(compare::child).await?;
             }
             Technique::Join => self.run(compare::JOIN).await?,
         }
@@ -109,7 +109,7 @@ impl Driver {
     }
 
     /// One statement for each row, each after the answer to the one before.
-    async fn each(&self, text: fn(i32) -> String) -> Result<(), ControlError> {
+    async fn execute_per_row(&self, text: fn(i32) -> String) -> Result<(), ControlError> {
         for row in 0..compare::ROWS {
             self.run(&text(row)).await?;
         }

@@ -35,7 +35,6 @@ pub struct ProbeConnection {
 }
 
 impl ProbeConnection {
-    /// Connects and logs in.
     pub async fn connect(address: SocketAddr, password: &Secret) -> Result<Self, ProbeError> {
         let client = PgConnection::open(address, (sql::CONTROL_ROLE, password), sql::DATABASE, "replab detector").await;
         let client = client.map_err(|why| match why {

@@ -10,7 +10,7 @@
 //! - `cert`: needs TLS on every control connection and a certificate authority for each lab.
 //!
 //! Chosen: a [`TemplateKey`], random for each cache directory (that is, each user of the machine), in one file of mode 0600 beside the templates. The
-//! template has only its SCRAM verifier, with which nobody can log in. The first control connection uses the key and at once sets this lab's
+//! template has only its SCRAM verifier, which can't be used to log in. The first control connection uses the key and at once sets this lab's
 //! passwords, again as verifiers ([`Passwords::statements`]): one round trip, and the WAL takes them to the standbys. Until then no other role has a
 //! password, so only the control connection works. A standby keeps the template's verifier until it has replayed the change: its control connection
 //! tries both passwords. Without the file there is a new key and so a new template.
@@ -58,7 +58,7 @@ impl Secret {
 
     /// What the server stores instead of the password (manual, `pg_authid.rolpassword`, RFC 5803): `SCRAM-SHA-256$1:…`.
     ///
-    /// It has one round of hashing. Thousands protect passwords that people chose, but nobody guesses 142 random bits, and 4,096 rounds cost each
+    /// It has one round of hashing. Thousands protect passwords that people chose, but 142 random bits can't be guessed, and 4,096 rounds cost each
     /// log-in of a server or of psql some 10 ms of CPU (measured, PostgreSQL 15).
     pub fn verifier(&self) -> io::Result<String> {
         let salt: [u8; 16] = random_bytes()?;

@@ -216,7 +216,6 @@ impl Wire {
         self.round_trip().await.map(drop)
     }
 
-    /// Prepares the readers' statement.
     pub async fn prepare_read(&mut self) -> Result<(), WireError> {
         frontend::parse(READ_STATEMENT, sql::NEWEST, [23], &mut self.outbox)?;
         frontend::sync(&mut self.outbox);

@@ -161,7 +161,7 @@ mod tests {
         Msg::Observed(Observation::Node(node.parse().unwrap(), NodeObservation::State(NodeState::Running)))
     }
 
-    fn you(text: &str) -> Msg {
+    fn user_command(text: &str) -> Msg {
         Msg::Command(text.parse().unwrap(), Origin::User)
     }
 
@@ -174,7 +174,7 @@ mod tests {
         scenario(&Header { lab: "lab".into(), started: "2026-01-02T03:04".into(), ..Header::default() }, all)
     }
 
-    fn doing(commands: &[&str], together: bool, may_fail: bool) -> DraftStep {
+    fn command_step(commands: &[&str], together: bool, may_fail: bool) -> DraftStep {
         DraftStep::Do { commands: commands.iter().map(|c| c.parse().unwrap()).collect(), together, may_fail }
     }
 
@@ -182,32 +182,32 @@ mod tests {
     fn commands_become_steps_with_the_pauses_between_them() {
         let found = of(vec![
             (0, open()),
-            (100, you("pause")),
+            (100, user_command("pause")),
             (400, runs("p")),
             (400, runs("s1")),
             (500, up(0)),
-            (2_500, you("rate 50")),
+            (2_500, user_command("rate 50")),
             (2_600, Msg::Command(crate::model::commands::WorkloadCommand::Pause.into(), Origin::Lab)),
             (3_400, Msg::Command("commit on".parse().unwrap(), Origin::External(7))),
-            (3_500, you("kill s1")),
-            (3_600, you("kill p")),
+            (3_500, user_command("kill s1")),
+            (3_600, user_command("kill p")),
             (3_700, done(1, Ok(OpOutput::Plain))),
             (3_900, done(2, Err("no".into()))),
-            (5_900, you("resume")),
+            (5_900, user_command("resume")),
         ]);
         let entries = found.unwrap().draft.entries;
         assert_eq!(
             entries,
             [
                 DraftStep::Pause(2_000),
-                doing(&["rate 50"], false, false),
+                command_step(&["rate 50"], false, false),
                 DraftStep::Pause(900),
-                doing(&["commit on"], false, false),
+                command_step(&["commit on"], false, false),
                 DraftStep::Pause(100),
-                doing(&["kill s1", "kill p"], true, true),
+                command_step(&["kill s1", "kill p"], true, true),
                 DraftStep::Pause(2_000),
-                doing(&["resume"], false, false),
-                doing(&["verify"], false, false),
+                command_step(&["resume"], false, false),
+                command_step(&["verify"], false, false),
                 DraftStep::Expect("verdict != broken".into()),
             ]
         );
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn recording_without_commands_gives_no_scenario() {
-        let why = of(vec![(0, open()), (500, up(0)), (600, you("thaw s1"))]).unwrap_err();
+        let why = of(vec![(0, open()), (500, up(0)), (600, user_command("thaw s1"))]).unwrap_err();
         assert_eq!(why, "nothing was done by hand in this recording");
     }
 }

@@ -78,7 +78,7 @@ fn model_of(messages: &[(Stamp, Msg)], until: Stamp) -> Lab {
 }
 
 /// Whether some prefix of these messages produces this model.
-fn is_of_a_prefix(model: &Lab, messages: &[(Stamp, Msg)]) -> bool {
+fn is_model_of_prefix(model: &Lab, messages: &[(Stamp, Msg)]) -> bool {
     let mut so_far = Lab::default();
     let mut grown = messages.iter().map(|(at, msg)| {
         update(&mut so_far, *at, msg.clone());
@@ -187,7 +187,7 @@ proptest! {
         if cut { bytes.truncate(location) } else { bytes[location] ^= flip }
         // A corrupt header makes the file unreadable; the checksum doesn't cover all of a gzip header (its timestamp, for example).
         if let Ok((index, model)) = RecordingIndex::load(&bytes) {
-            prop_assert!(is_of_a_prefix(&model, &messages), "the replay is a prefix of the original");
+            prop_assert!(is_model_of_prefix(&model, &messages), "the replay is a prefix of the original");
             let all = index.end() == messages.last().unwrap().0;
             prop_assert!(index.damage.is_some() || (all && !cut) || bytes == intact);
         }
@@ -223,7 +223,7 @@ fn missing_duplicated_or_swapped_chunk_is_damage() {
             let damage = index.damage.unwrap_or_default();
             let reported = damage.contains("belongs") || (what == "missing" && damage.contains("no end"));
             assert!(reported, "{what} at {at}: {damage}");
-            assert!(is_of_a_prefix(&model, &messages), "{what} at {at}: what comes before is shown");
+            assert!(is_model_of_prefix(&model, &messages), "{what} at {at}: what comes before is shown");
         }
     }
     // A chunk with the same number from another recording.

@@ -66,7 +66,6 @@ pub struct RoundReport {
 pub struct ActionReport {
     /// When it was asked for, in milliseconds since the lab was opened.
     pub at_ms: u64,
-    /// The command.
     pub command: String,
     /// How long it took, in milliseconds.
     pub ms: u64,

@@ -20,7 +20,6 @@ const SPARE: u64 = 2;
 pub struct EjectedFile {
     /// Its path in the output directory.
     pub path: String,
-    /// Its whole text.
     pub text: String,
     /// Its mode, as for `chmod`.
     pub mode: u32,
@@ -37,7 +36,6 @@ pub struct EjectPlan<'a> {
     pub major: u32,
     /// The passwords of the superuser and of the role for replication.
     pub passwords: [&'a str; 2],
-    /// The image.
     pub image: &'a str,
 }
 
@@ -54,7 +52,6 @@ impl EjectPlan<'_> {
         node.upstream.is_none() || self.cluster.node_settings.contains_key(&node.name)
     }
 
-    /// All files.
     pub fn files(&self) -> Vec<EjectedFile> {
         let file = |path: &str, mode, text: String| EjectedFile { path: path.to_owned(), text, mode };
         let [superuser, replication] = self.passwords;

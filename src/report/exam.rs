@@ -32,9 +32,9 @@ pub fn text(report: &ExamReport, form: ReportFormat) -> String {
     match form {
         ReportFormat::Json => format!("{:#}\n", serde_json::json!(report)),
         ReportFormat::Junit => junit_page(report),
-        ReportFormat::Markdown => markdown::page(&sheet(report)),
+        ReportFormat::Markdown => markdown::page(&build_document(report)),
         ReportFormat::Html => {
-            let sheet = sheet(report);
+            let sheet = build_document(report);
             let mut page = html::start_page(&sheet, "");
             html::table(&mut page, &sheet.sections[0]);
             page.finish()
@@ -42,7 +42,7 @@ pub fn text(report: &ExamReport, form: ReportFormat) -> String {
     }
 }
 
-fn sheet(report: &ExamReport) -> ReportDocument {
+fn build_document(report: &ExamReport) -> ReportDocument {
     let row = |trial: &TrialReport| {
         let words = [trial.trial.description().to_owned(), format!("{} {}", trial.why, trial.advice)];
         ReportRow::new(trial.grade.tone(), cells(trial).into_iter().chain(words))

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use super::{Report, html, junit, markdown, sections};
 use crate::model::Lab;
 
-/// A report's file format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReportFormat {
     /// For programs: docs/report-format.md.

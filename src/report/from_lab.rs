@@ -68,10 +68,10 @@ impl Report {
         let worst =
             groups.iter().map(|r| r.verdict.as_str()).max_by_key(|word| VERDICTS.iter().position(|w| w == word));
         let losses = groups.iter().filter(|r| !r.losses.is_empty()).map(|r| with_group(r, &r.losses));
-        let mut faults = all(&groups, |r| &r.faults);
+        let mut faults = concat_groups(&groups, |r| &r.faults);
         faults.sort_by(|a, b| (a.from_ms, &a.what).cmp(&(b.from_ms, &b.what)));
         faults.dedup();
-        let mut handovers = all(&groups, |r| &r.handovers);
+        let mut handovers = concat_groups(&groups, |r| &r.handovers);
         handovers.sort_by(|a, b| (&a.old, &a.new).cmp(&(&b.old, &b.new)));
         Self {
             verdict: worst.unwrap_or_default().to_owned(),
@@ -83,10 +83,10 @@ impl Report {
             lost_ids: WriteIds::new(),
             stranded_ids: WriteIds::new(),
             unknown_ids: WriteIds::new(),
-            timelines: all(&groups, |r| &r.timelines),
-            rejoins: all(&groups, |r| &r.rejoins),
-            nodes: all(&groups, |r| &r.nodes),
-            sides: all(&groups, |r| &r.sides),
+            timelines: concat_groups(&groups, |r| &r.timelines),
+            rejoins: concat_groups(&groups, |r| &r.rejoins),
+            nodes: concat_groups(&groups, |r| &r.nodes),
+            sides: concat_groups(&groups, |r| &r.sides),
             faults,
             handovers,
             group: None,
@@ -100,7 +100,7 @@ fn with_group(report: &Report, text: &str) -> String {
     format!("{}: {text}", report.group.as_deref().unwrap_or_default())
 }
 
-fn all<T: Clone>(groups: &[Report], part: fn(&Report) -> &Vec<T>) -> Vec<T> {
+fn concat_groups<T: Clone>(groups: &[Report], part: fn(&Report) -> &Vec<T>) -> Vec<T> {
     groups.iter().flat_map(part).cloned().collect()
 }
 

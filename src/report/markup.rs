@@ -31,7 +31,6 @@ impl Markup {
         self.text.push_str(end);
     }
 
-    /// Opens an element.
     pub(crate) fn open(&mut self, name: &'static str, attributes: &[Attribute<'_>]) -> &mut Self {
         self.tag(name, attributes, ">");
         self.open.push(name);
@@ -84,7 +83,6 @@ impl Markup {
         self.open(name, attributes).text(text).close()
     }
 
-    /// A text.
     pub(crate) fn text(&mut self, text: &str) -> &mut Self {
         self.text.push_str(&escape(text));
         self

@@ -68,13 +68,13 @@ pub(super) fn build(report: &Report, lab: &Lab) -> ReportDocument {
     let mut sections = Vec::new();
     sections.extend(script.map(takeaways));
     sections.extend(script.map(questions));
-    sections.push(about(report, lab));
+    sections.push(about_section(report, lab));
     sections.extend(script.map(chapters));
     sections.push(steps(report));
     sections.extend(report.chaos.as_ref().map(rounds));
     sections.extend(report.group_reports().iter().zip(lab.iter()).map(|(of_group, model)| writes(of_group, model)));
     sections.extend(lab.iter().map(reads));
-    sections.extend(lab.shared.comparisons.iter().map(compared));
+    sections.extend(lab.shared.comparisons.iter().map(comparison_section));
     sections.extend([nodes(report), handovers(report), faults(report)]);
     sections.extend((report.timelines.len() > 1).then(|| timelines(report)));
     sections.extend([rejoins(report), sides(report), journal(lab), logs(lab)]);
@@ -117,7 +117,7 @@ fn or_empty(value: Option<&impl ToString>) -> String {
     value.map(ToString::to_string).unwrap_or_default()
 }
 
-fn about(report: &Report, lab: &Lab) -> ReportSection {
+fn about_section(report: &Report, lab: &Lab) -> ReportSection {
     let nodes = lab.iter().flat_map(|model| &model.group.nodes).map(|n| n.name.as_str()).collect::<Vec<_>>().join(", ");
     let expectations = match (report.expectations.passed, report.expectations.failed) {
         (0, 0) => String::new(),
@@ -234,7 +234,7 @@ fn reads(model: Model) -> ReportSection {
 }
 
 /// A table of `compare`. Notes on how to read the numbers come last.
-fn compared(table: &ComparisonTable) -> ReportSection {
+fn comparison_section(table: &ComparisonTable) -> ReportSection {
     let columns = table.columns();
     let row = |case: &ComparisonCase| {
         ReportRow::plain(once(case.label.clone()).chain(columns.iter().map(|column| case.format_value(*column))))

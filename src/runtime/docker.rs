@@ -95,7 +95,6 @@ pub struct DockerRuntime {
     _watch: AbortOnDropHandle<()>,
 }
 
-/// What `prepare` created.
 #[derive(Clone, Debug)]
 struct Prepared {
     /// The first template; its account, version and freezer hold for all.

@@ -25,7 +25,7 @@ impl EventSender {
 
     /// Waits while the queue is full.
     pub async fn send(&self, event: RuntimeEvent) {
-        // Fails only when the lab is ending and nobody receives events.
+        // Fails only when the lab is ending and the receiver is gone.
         let _ = self.0.send(event).await;
     }
 

@@ -35,10 +35,10 @@ pub fn postgres(major: Option<u32>) -> Option<String> {
         (Some(major), "brew") => format!("postgresql@{major}"),
         (Some(_), _) => return None,
     };
-    (major.is_none() || offers(program, &package)).then(|| format!("{install} {package}"))
+    (major.is_none() || has_package(program, &package)).then(|| format!("{install} {package}"))
 }
 
-fn offers(program: &str, package: &str) -> bool {
+fn has_package(program: &str, package: &str) -> bool {
     let (client, words) = if program == "brew" { ("brew", "info") } else { ("apt-cache", "show") };
     let answer = Command::new(client).args([words, package]).stdin(Stdio::null()).stderr(Stdio::null()).output();
     answer.is_ok_and(|answer| answer.status.success() && !answer.stdout.is_empty())

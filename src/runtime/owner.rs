@@ -224,7 +224,7 @@ mod tests {
         let proc = tempfile::tempdir().expect("a directory");
         for (pid, ids, start, namespace) in all {
             let one = proc.path().join(pid);
-            fs::create_dir_all(one.join("ns")).expect("folders");
+            fs::create_dir_all(one.join("ns")).expect("directories");
             fs::write(one.join("status"), format!("Name:\tx\nNSpid:\t{ids}\nNSsid:\t1\n")).expect("a file");
             let stat = format!("{pid} (x) S 1 1 1 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 {start} 0 0");
             fs::write(one.join("stat"), stat).expect("a file");

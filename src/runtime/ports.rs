@@ -27,7 +27,7 @@ pub struct Ports(BTreeSet<u16>);
 impl Ports {
     /// Claims a free port. Another program may still take it before it is used.
     pub fn claim(&mut self) -> Result<u16> {
-        self.claim_of(below_outgoing())
+        self.claim_of(below_ephemeral_range())
     }
 
     fn claim_of(&mut self, ports: Range<u16>) -> Result<u16> {
@@ -47,7 +47,6 @@ impl Ports {
         self.0.insert(port);
     }
 
-    /// Releases a port.
     pub fn release(&mut self, port: u16) {
         if self.0.remove(&port) {
             locked(&CLAIMED).remove(&port);
@@ -75,7 +74,7 @@ pub async fn until_free(port: u16) {
 }
 
 /// Ports below the range of outgoing connections, so that none of those takes one by chance.
-fn below_outgoing() -> Range<u16> {
+fn below_ephemeral_range() -> Range<u16> {
     let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
     let start = range.split_whitespace().next().and_then(|port| port.parse().ok()).unwrap_or(OUTGOING);
     if start > 16_000 { 15_000..start } else { 15_000..65_535 }

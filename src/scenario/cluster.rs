@@ -144,8 +144,8 @@ fn nodes(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<NodePlan> 
         if let (Some((own, group_span)), Some(up)) = (own_group, above.filter(|up| up.group != group)) {
             reader.error(group_span, format!("{node} follows {}, which is not in the group {own}", up.name));
         }
-        let place = name(reader, &item, "region").map(|(place, _)| place).or_else(|| above?.region.clone());
-        plans.push(NodePlan { name: node, upstream, group, region: place });
+        let region = name(reader, &item, "region").map(|(region, _)| region).or_else(|| above?.region.clone());
+        plans.push(NodePlan { name: node, upstream, group, region });
     }
     plans
 }

@@ -8,16 +8,13 @@ use crate::model::lab::messages::WriterPlan;
 use crate::model::nodes::topology::{Distance, NodePlan, Subscription, Topology};
 use crate::scenario::{Severity, check, settings};
 
-/// One step.
 #[derive(Clone, Debug, PartialEq)]
 pub enum DraftStep {
     /// Narration.
     Say(String),
     /// A pause in milliseconds.
     Pause(u64),
-    /// Commands.
     Do {
-        /// The commands.
         commands: Vec<Command>,
         /// Whether they run at once, not in this order.
         together: bool,
@@ -26,7 +23,6 @@ pub enum DraftStep {
     },
     /// Waits until a condition holds.
     Wait {
-        /// The condition.
         condition: String,
         /// The time limit in milliseconds.
         within_ms: u64,
@@ -38,15 +34,12 @@ pub enum DraftStep {
 /// A scenario to be written.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Draft {
-    /// Its title.
     pub title: String,
     /// Its summary in a line.
     pub summary: String,
-    /// The cluster.
     pub topology: Topology,
     /// The writer's first plan.
     pub writer: WriterPlan,
-    /// The steps.
     pub entries: Vec<DraftStep>,
     /// The time limit of each command, if it has one.
     pub command_within_ms: Option<u64>,
@@ -144,7 +137,12 @@ fn step(entry: &DraftStep, command_within_ms: Option<u64>) -> String {
         DraftStep::Do { commands, together, may_fail } => {
             let flag = |on: &bool, name: &str| if *on { format!("\n{name} = true") } else { String::new() };
             let within = command_within_ms.map_or(String::new(), |ms| format!("\nwithin = \"{ms}ms\""));
-            format!("do = {}{}{}{within}", all(commands), flag(together, "together"), flag(may_fail, "may_fail"))
+            format!(
+                "do = {}{}{}{within}",
+                format_commands(commands),
+                flag(together, "together"),
+                flag(may_fail, "may_fail")
+            )
         }
         DraftStep::Wait { condition, within_ms } => {
             format!("wait = {}\nwithin = \"{within_ms}ms\"", quoted(condition))
@@ -154,7 +152,7 @@ fn step(entry: &DraftStep, command_within_ms: Option<u64>) -> String {
     format!("[[step]]\n{body}\n\n")
 }
 
-fn all(commands: &[Command]) -> String {
+fn format_commands(commands: &[Command]) -> String {
     match commands {
         [one] => quoted(&one.to_string()),
         many => format!("[{}]", many.iter().map(|c| quoted(&c.to_string())).collect::<Vec<_>>().join(", ")),

@@ -2,10 +2,8 @@
 
 use crate::model::basics::terms::CommitLevel;
 
-/// What a field holds.
 #[derive(Clone, Copy, Debug)]
 pub enum FieldKind {
-    /// Text.
     Text,
     /// A text, or several.
     Texts,
@@ -29,9 +27,7 @@ pub enum FieldKind {
     Rows,
     /// Scalars under names that the author chooses.
     Scalars,
-    /// A table of fields.
     Table(&'static TableSchema),
-    /// Several tables.
     Tables(&'static TableSchema),
 }
 
@@ -56,12 +52,9 @@ impl FieldKind {
     }
 }
 
-/// One field.
 #[derive(Debug)]
 pub struct Field {
-    /// Its name.
     pub name: &'static str,
-    /// What it holds.
     pub kind: FieldKind,
     /// Whether it must be there.
     pub required: bool,
@@ -76,7 +69,6 @@ pub struct Field {
 pub struct TableSchema {
     /// What messages call it: "a step".
     pub what: &'static str,
-    /// Its fields.
     pub fields: &'static [Field],
 }
 
@@ -117,7 +109,6 @@ pub const SOLUTIONS_MAX: u32 = 9;
 /// Fields that may stand alone in a step, and then belong to the next one.
 pub const ANNOTATIONS: [&str; 3] = ["chapter", "hint", "note"];
 
-/// A lesson.
 pub static LESSON: TableSchema = TableSchema {
     what: "a lesson",
     fields: &[
@@ -134,7 +125,6 @@ pub static LESSON: TableSchema = TableSchema {
     ],
 };
 
-/// A topology.
 pub static TOPOLOGY: TableSchema = TableSchema {
     what: "a topology",
     fields: &[
@@ -212,7 +202,6 @@ static WRITER: TableSchema = TableSchema {
     ],
 };
 
-/// A step.
 pub static STEP: TableSchema = TableSchema {
     what: "a step",
     fields: &[

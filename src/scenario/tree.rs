@@ -147,7 +147,7 @@ impl<'a> FileReader<'a> {
             }
             (kind, value) if fits(kind, value) => {}
             (kind, value) => {
-                let message = format!("`{}` is {}, not {}", field.name, kind.describe(), shown(value));
+                let message = format!("`{}` is {}, not {}", field.name, kind.describe(), display_value(value));
                 self.error(unquoted(self.text, span), message);
             }
         }
@@ -232,7 +232,7 @@ fn kind_of(value: &DeValue<'_>) -> &'static str {
     }
 }
 
-fn shown(value: &DeValue<'_>) -> String {
+fn display_value(value: &DeValue<'_>) -> String {
     match (value, scalar(value)) {
         (DeValue::String(text), _) => format!("\"{text:.30}\""),
         (DeValue::Integer(_) | DeValue::Float(_), Some(number)) => format!("{number:.30}"),

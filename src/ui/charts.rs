@@ -44,7 +44,7 @@ pub(super) fn throughput(buf: &mut Buffer, inner: Rect, model: Model, view: &Vie
     let (theme, plot) = (&view.theme, plot(inner, 8));
     let buckets = buckets(model, usize::from(plot.width));
     let mean = |points: &[&ChartPoint]| points.iter().map(|p| p.commits_per_s).sum::<f64>() / points.len() as f64;
-    let values = filled(&buckets, mean);
+    let values = forward_fill(&buckets, mean);
     let top = round_up_scale(values.iter().copied().fold(1.0, f64::max));
     let columns: Vec<ChartColumn> =
         values.iter().map(|value| ChartColumn { solid: value / top, ..ChartColumn::default() }).collect();
@@ -64,14 +64,14 @@ pub(super) fn latency(buf: &mut Buffer, inner: Rect, model: Model, view: &View) 
     let most = (top.max(10_000) as f64).log10().ceil().min(DECADES.1);
     let share = |us: u64| ((us.max(1) as f64).log10() - DECADES.0).max(0.02) / (most - DECADES.0);
     let max = |points: &[&ChartPoint], f: fn(&ChartPoint) -> Option<u64>| points.iter().filter_map(|p| f(p)).max();
-    let columns = filled(&buckets, |points| ChartColumn {
+    let columns = forward_fill(&buckets, |points| ChartColumn {
         solid: max(points, |p| p.p50_us).map_or(0.0, share),
         shade: max(points, |p| p.p99_us).map_or(0.0, share),
         alarm: max(points, |p| Some(p.oldest_us)).filter(|us| *us > 50_000).map_or(0.0, share),
     });
     let waited = columns.iter().any(|c| c.alarm > 0.0);
     widgets::line(buf, inner, latency_head(model, inner.width, waited, theme));
-    let mark = |power| ((f64::from(power) - DECADES.0) / (most - DECADES.0), decade(power));
+    let mark = |power| ((f64::from(power) - DECADES.0) / (most - DECADES.0), decade_label(power));
     let marks: Vec<(f64, String)> = (DECADES.0 as i32..=most as i32).rev().map(mark).collect();
     axes(buf, inner, plot, &marks, theme);
     bars(buf, plot, &columns, theme);
@@ -104,7 +104,7 @@ fn latency_head(model: Model, width: u16, waited: bool, theme: &Theme) -> Vec<Sp
     spans
 }
 
-fn decade(power: i32) -> String {
+fn decade_label(power: i32) -> String {
     match power {
         2 => "0.1 ms".into(),
         3..6 => format!("{} ms", 10_u64.pow(power as u32 - 3)),
@@ -113,7 +113,7 @@ fn decade(power: i32) -> String {
 }
 
 /// The value of each column. Empty ones between others take the value before them, so that a chart with more columns than points has no holes.
-fn filled<T: Copy + Default>(buckets: &[Vec<&ChartPoint>], value: impl Fn(&[&ChartPoint]) -> T) -> Vec<T> {
+fn forward_fill<T: Copy + Default>(buckets: &[Vec<&ChartPoint>], value: impl Fn(&[&ChartPoint]) -> T) -> Vec<T> {
     let end = buckets.iter().rposition(|points| !points.is_empty()).map_or(0, |last| last + 1);
     let mut values: Vec<T> = Vec::with_capacity(end);
     for points in &buckets[..end] {

@@ -90,7 +90,7 @@ pub struct PairProgress {
     /// Whether the lab showed its own solution.
     #[serde(rename = "was_shown")]
     pub saw_solution: bool,
-    /// Whether it said that it is stuck.
+    /// Whether the learner reported being stuck.
     pub is_stuck: bool,
     /// Whether it has stopped reporting.
     pub is_away: bool,

@@ -26,7 +26,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
         title.extend([Span::raw(": "), span!(theme.warn; "{}", waits.len())]);
     }
     let inner = widgets::panel(buf, area, title, view.focus == Panel::Commits, theme);
-    let Some(oldest) = waits.first() else { return idle(buf, inner, model, theme) };
+    let Some(oldest) = waits.first() else { return draw_idle(buf, inner, model, theme) };
     let footer_lines = footer(model, inner.width, theme);
     let tall = (footer_lines.len() as u16).min(inner.height.saturating_sub(1));
     let list = Rect { height: inner.height - tall, ..inner };
@@ -76,7 +76,7 @@ fn reason(wait: &BlockedCommit, awaited: &str, model: Model, wide: bool) -> Stri
     match (awaited.is_empty(), wide) {
         _ if !wait.listed => format!("waits for an answer from {}", server_name(model)),
         (true, _) => "no longer blocked by a rule".to_owned(),
-        (false, true) => format!("waits for {awaited} to {}", confirms(model.writer.plan.level, false)),
+        (false, true) => format!("waits for {awaited} to {}", confirmation_verb(model.writer.plan.level, false)),
         (false, false) => format!("needs {awaited}"),
     }
 }
@@ -85,7 +85,7 @@ fn server_name(model: Model<'_>) -> &str {
     model.group.serving().map_or("the primary", |p| p.as_str())
 }
 
-fn idle(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) {
+fn draw_idle(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) {
     let width = usize::from(inner.width);
     let mut lines = prose::wrap(&none_waiting(model), theme.dim, width);
     let steps = if model.serving_node().is_some_and(Node::answers) { commit_steps(model) } else { Vec::new() };
@@ -118,19 +118,19 @@ fn commit_steps(model: Model) -> Vec<String> {
             [commit, flush, answer].into_iter().chain(model.is_followed().then(|| "standbys follow".into())).collect()
         }
         (_, SyncRule::Any(k, _)) => {
-            vec![commit, flush, format!("{k} of {} {}", asked(), confirms(level, *k == 1)), answer]
+            vec![commit, flush, format!("{k} of {} {}", asked(), confirmation_verb(level, *k == 1)), answer]
         }
         _ => {
             let k = rule.needed() as usize;
             let sync = model.sync_candidates(&rule).into_iter().filter(|c| c.counts).map(|c| c.name);
             let sync: Vec<String> = sync.take(k).collect();
             let names = if sync.len() < k { format!("{k} of {}", asked()) } else { sync.join(" and ") };
-            vec![commit, flush, format!("{names} {}", confirms(level, k == 1)), answer]
+            vec![commit, flush, format!("{names} {}", confirmation_verb(level, k == 1)), answer]
         }
     }
 }
 
-fn confirms(level: CommitLevel, one: bool) -> &'static str {
+fn confirmation_verb(level: CommitLevel, one: bool) -> &'static str {
     match (level, one) {
         (CommitLevel::RemoteWrite, true) => "writes it",
         (CommitLevel::RemoteWrite, false) => "write it",

@@ -30,7 +30,7 @@ const MINOR: usize = 6;
 /// The rule gets so many columns before the version and the runtime have any.
 const RULE_FIRST: usize = 40;
 
-/// With fewer columns for its text, a fault's badge gives way to the number of faults.
+/// With fewer columns for its text, a fault's badge is replaced by the number of faults.
 const MIN_BADGE_WIDTH: usize = 12;
 
 pub(super) fn title_line(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
@@ -109,7 +109,7 @@ pub(super) fn status(buf: &mut Buffer, screen: &ScreenLayout, model: Model, view
     }
     let (mut spans, message) = (state(model, view, width), message(screen, model, view));
     if area.height > 1 {
-        let mut lines = in_rows(&spans, message.as_ref(), width);
+        let mut lines = wrap_status(&spans, message.as_ref(), width);
         prose::keep_lines(&mut lines, usize::from(area.height), width);
         widgets::lines(buf, area, lines);
         return;
@@ -121,7 +121,7 @@ pub(super) fn status(buf: &mut Buffer, screen: &ScreenLayout, model: Model, view
 
 /// The state fills the first row; its rest and the message share the second. A message that must be whole displaces the heartbeat and running
 /// commands from there. Where that isn't enough, state and message are wrapped as one text.
-fn in_rows(state: &[Span<'static>], message: Option<&StatusMessage>, width: usize) -> Vec<Line<'static>> {
+fn wrap_status(state: &[Span<'static>], message: Option<&StatusMessage>, width: usize) -> Vec<Line<'static>> {
     let Some(message) = message else { return prose::wrap_spans(state, width, 1) };
     let fits = |shown: &usize| prose::wrap_spans(&state[..*shown], width, 1).len() == 1;
     let shown = (state.len().saturating_sub(MINOR)..=state.len()).rev().find(fits);
@@ -168,7 +168,7 @@ fn message(screen: &ScreenLayout, model: Model, view: &View) -> Option<StatusMes
     let is_the_lessons = last.actor == Actor::Script
         || (last.actor == Actor::Lab && model.shared.script.as_ref().is_some_and(|s| !s.is_over()));
     let whole = last.tone == Tone::Bad && !is_the_lessons && model.shared.now.ms_since(last.at) < SHOW_IN_FULL_MS;
-    if screen.pane(Panel::Journal).is_some_and(|place| !whole || super::journal::fits_entry(place.area, last)) {
+    if screen.pane(Panel::Journal).is_some_and(|pane| !whole || super::journal::fits_entry(pane.area, last)) {
         return None;
     }
     if !whole && is_shown_elsewhere(&last.text, screen, model) {
@@ -203,7 +203,7 @@ pub(super) fn long_message(buf: &mut Buffer, screen: &ScreenLayout, model: Model
     let spans = state(model, view, width);
     let fits = match screen.status.height {
         0 | 1 => message.fits(width.saturating_sub(prose::width_of(&spans))),
-        rows => in_rows(&spans, Some(&message), width).len() <= usize::from(rows),
+        rows => wrap_status(&spans, Some(&message), width).len() <= usize::from(rows),
     };
     if model.shared.engine_down.is_none() && fits {
         // A window may lie over the second row.
@@ -215,7 +215,7 @@ pub(super) fn long_message(buf: &mut Buffer, screen: &ScreenLayout, model: Model
     }
     let lines = prose::wrap_spans(&[span!(message.style; " {}", message.text)], width.saturating_sub(1), 1);
     let top = widgets::top(screen.body, lines.len() as u16);
-    let lesson = screen.pane(Panel::Lesson).map(|place| Rect { y: place.area.y, ..top }.intersection(screen.body));
+    let lesson = screen.pane(Panel::Lesson).map(|pane| Rect { y: pane.area.y, ..top }.intersection(screen.body));
     let is_free = |area: &Rect| !marked.iter().any(|marked| marked.intersects(*area));
     let area = [Some(top), lesson].into_iter().flatten().find(is_free).unwrap_or(top);
     widgets::blank(buf, area, &view.theme);

@@ -17,11 +17,11 @@ const DOUBLE: [(&str, &str); 8] =
 
 /// The areas on the screen that the text points at.
 pub(super) fn areas(screen: &ScreenLayout, lab: &Lab, view: &View) -> Vec<Rect> {
-    let cluster = screen.pane(Panel::Cluster).map(|place| place.area);
+    let cluster = screen.pane(Panel::Cluster).map(|pane| pane.area);
     let spots = lab.shared.script.as_ref().map_or(&[][..], Script::highlights);
     let area = |spot: &HighlightTarget| match spot {
         HighlightTarget::Node(name) => cluster.and_then(|area| topology::area_of(area, lab, view, name)),
-        HighlightTarget::Part(_) => screen.pane(Panel::of_spot(spot)?).map(|place| place.area),
+        HighlightTarget::Part(_) => screen.pane(Panel::of_spot(spot)?).map(|pane| pane.area),
     };
     spots.iter().filter_map(area).collect()
 }
@@ -65,5 +65,5 @@ fn mark_row(buf: &mut Buffer, area: Rect, style: Style) {
 fn label_position(buf: &Buffer, area: Rect, y: u16, text: &str, symbol: &str) -> Option<Rect> {
     let width = prose::width(text) as u16;
     let mut candidates = (area.x..=area.right().checked_sub(width)?).rev().map(|x| Rect::new(x, y, width, 1));
-    candidates.find(|place| place.positions().all(|at| buf[at].symbol() == symbol))
+    candidates.find(|rect| rect.positions().all(|at| buf[at].symbol() == symbol))
 }

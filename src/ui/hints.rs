@@ -13,8 +13,8 @@ use crate::ui::{prose, widgets};
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let placed = TABLE.iter().map(|row| (row.hint_position(model, view), row));
-    let mut rows: Vec<(u8, &KeyBinding)> = placed.filter(|(place, _)| *place > 0).collect();
-    rows.sort_by_key(|(place, _)| *place);
+    let mut rows: Vec<(u8, &KeyBinding)> = placed.filter(|(position, _)| *position > 0).collect();
+    rows.sort_by_key(|(position, _)| *position);
     let Some((_, quit)) = rows.pop() else { return };
     let quit = widgets::hint(quit.keys[0], quit.label, theme);
     let shown = rows.into_iter().filter(|_| model.shared.stage == LabStage::Live).filter_map(|(_, row)| {

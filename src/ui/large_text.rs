@@ -26,13 +26,13 @@ const QUARTERS: [&str; 16] = [" ", "▘", "▝", "▀", "▖", "▌", "▞", "�
 
 /// What matters most now, in a few words; in a lab of several groups with the name of the one shown.
 fn sentence(model: Model, view: &View) -> (String, Style) {
-    let (text, style) = own_sentence(model, view);
+    let (text, style) = default_sentence(model, view);
     let teaches = model.shared.script.as_ref().is_some_and(|script| !script.is_over());
     let whose = model.group_name.as_ref().filter(|_| !teaches).map_or(String::new(), |group| format!("{group}: "));
     (whose + &text, style)
 }
 
-fn own_sentence(model: Model, view: &View) -> (String, Style) {
+fn default_sentence(model: Model, view: &View) -> (String, Style) {
     let theme = &view.theme;
     if model.shared.engine_down.is_some() {
         return ("The engine does not answer".to_owned(), theme.bad);
@@ -66,7 +66,7 @@ fn lost_writes(lost: u64) -> String {
 /// After an action, the key metric. Else of a question the sentence that asks, of its answer the right choice, else the heading.
 fn lesson_sentence(model: Model, step: &Step, view: &View) -> (String, Style) {
     let theme = &view.theme;
-    let was_verified = model.shared.script.as_ref().is_some_and(verified);
+    let was_verified = model.shared.script.as_ref().is_some_and(is_freshly_verified);
     let found = model.verification.as_ref().filter(|verification| was_verified && verification.lost > 0);
     if let Some(found) = found {
         // A node that was not read may still have them.
@@ -75,11 +75,11 @@ fn lesson_sentence(model: Model, step: &Step, view: &View) -> (String, Style) {
         return (found.gone().filter(|gone| *gone > 0).map_or_else(missing, lost_writes), theme.bad);
     }
     let metric = step.show.first().filter(|_| matches!(step.kind, StepKind::Highlight(_)));
-    (metric.map_or_else(|| words_of(model, step), |figure| capitalize(&view.metric(figure, model))), theme.strong)
+    (metric.map_or_else(|| step_sentence(model, step), |metric| capitalize(&view.metric(metric, model))), theme.strong)
 }
 
 /// Whether all nodes were read between the text before the present one and this: what it found is what this text is about.
-fn verified(script: &Script) -> bool {
+fn is_freshly_verified(script: &Script) -> bool {
     let Some(at) = script.text_at() else { return false };
     let mut actions = script.steps[..at].iter().rev().take_while(|step| !step.is_text());
     let reads =
@@ -87,7 +87,7 @@ fn verified(script: &Script) -> bool {
     !matches!(script.steps[at].kind, StepKind::Ask(_)) && actions.any(reads)
 }
 
-fn words_of(model: Model, step: &Step) -> String {
+fn step_sentence(model: Model, step: &Step) -> String {
     let question = |of| model.shared.script.as_ref().and_then(|script| script.question(of));
     match &step.kind {
         StepKind::Reveal(of) => question(*of).and_then(|q| q.choices.get(q.answer).cloned()).unwrap_or_default(),
@@ -100,7 +100,7 @@ fn words_of(model: Model, step: &Step) -> String {
     }
 }
 
-/// The question that is asked now with its choices, if there is room for all of it.
+/// The question that is asked now with its choices, if all of it fits.
 fn with_choices(text: &str, model: Model, area: Rect) -> Option<Vec<String>> {
     let script = model.shared.script.as_ref().filter(|script| !script.is_over())?;
     let choices: Vec<String> =

@@ -56,7 +56,7 @@ pub(super) fn screen(area: Rect, model: Model, view: &View) -> ScreenLayout {
     let body = top(below(area, 1 + status.height), area.height.saturating_sub(lines));
     let (large, body) = rows(body, if view.large { large_text::height(body, model, view) } else { 0 });
     let lesson = view.has_lesson(model);
-    let mut all = PaneAllocator { panes: Vec::new(), model, view, pointed_at: pointed_at(model) };
+    let mut all = PaneAllocator { panes: Vec::new(), model, view, pointed_at: highlighted_panels(model) };
     match (body.width, body.height) {
         _ if view.zoom && !view.large && lesson && view.focus == Panel::Lesson => all.projector(body),
         // The lesson's text, choices and hints belong to the large sentence.
@@ -83,7 +83,7 @@ pub(super) fn next_page(model: Model, view: &View) -> Option<usize> {
     lesson::next_page(last_screen(model, view).pane(Panel::Lesson)?.area, model, view)
 }
 
-fn pointed_at(model: Model) -> Vec<Panel> {
+fn highlighted_panels(model: Model) -> Vec<Panel> {
     model.shared.script.iter().flat_map(Script::highlights).filter_map(Panel::of_spot).collect()
 }
 
@@ -113,13 +113,13 @@ impl PaneAllocator<'_> {
     }
 
     /// Panels that are there only because the user asked for them: they come first.
-    fn asked_for(&self) -> impl Iterator<Item = Panel> {
+    fn requested_panels(&self) -> impl Iterator<Item = Panel> {
         [Panel::Compared, Panel::Reads].into_iter().filter(|panel| panel.is_available(self.model))
     }
 
     /// Gives several panels one pane.
-    fn share(&mut self, panels: &[Panel], area: Rect) {
-        let mut deck: Vec<Panel> = self.asked_for().filter(|panel| !panels.contains(panel)).collect();
+    fn put_tabbed(&mut self, panels: &[Panel], area: Rect) {
+        let mut deck: Vec<Panel> = self.requested_panels().filter(|panel| !panels.contains(panel)).collect();
         deck.extend(panels);
         // The lesson's text is never displaced.
         let free = !deck.contains(&self.view.focus) && !deck.contains(&Panel::Lesson);
@@ -179,18 +179,18 @@ impl PaneAllocator<'_> {
         let (replication, commits) = rows(above, (lines + table).min((above.height * share / 100).max(least)));
         self.put(Panel::Replication, replication);
         self.put(Panel::Commits, commits);
-        let is_asked = self.asked_for().next().is_some();
+        let is_asked = self.requested_panels().next().is_some();
         let is_narrow = !is_asked && charts.width < 90;
         let (writes, rest) = columns(charts, charts.width * if is_narrow { 50 } else { 36 } / 100);
         self.put(Panel::Writes, writes);
-        if is_narrow && self.panes.iter().all(|place| place.panel != Panel::Journal) {
-            self.share(&[Panel::Latency, Panel::Throughput, Panel::Slots, Panel::Journal], rest);
+        if is_narrow && self.panes.iter().all(|pane| pane.panel != Panel::Journal) {
+            self.put_tabbed(&[Panel::Latency, Panel::Throughput, Panel::Slots, Panel::Journal], rest);
         } else if is_narrow || is_asked {
-            self.share(&[Panel::Latency, Panel::Throughput, Panel::Slots], rest);
+            self.put_tabbed(&[Panel::Latency, Panel::Throughput, Panel::Slots], rest);
         } else {
             let (latency, rest) = columns(rest, rest.width / 2);
             self.put(Panel::Latency, latency);
-            self.share(&[Panel::Throughput, Panel::Slots], rest);
+            self.put_tabbed(&[Panel::Throughput, Panel::Slots], rest);
         }
     }
 
@@ -202,7 +202,7 @@ impl PaneAllocator<'_> {
         let (words, commits) = columns(middle, body.width * 48 / 100);
         self.put(Panel::Words, words);
         self.put(Panel::Commits, commits);
-        self.share(&[Panel::Writes, Panel::Latency, Panel::Throughput, Panel::Slots, Panel::Journal], rest);
+        self.put_tabbed(&[Panel::Writes, Panel::Latency, Panel::Throughput, Panel::Slots, Panel::Journal], rest);
     }
 
     fn medium_with_lesson(&mut self, body: Rect) {
@@ -215,17 +215,17 @@ impl PaneAllocator<'_> {
         // Lines that the text leaves empty are the drawing's. A text that lacks some gets them: boxes may share borders.
         let tight = if self.has_groups() { least } else { (nodes * 2 + 1).clamp(5, least) };
         let (upper, rest) = rows(body, self.above_lesson(body, least).max(tight));
-        let beside = self.cluster_at_left(upper);
+        let right = self.cluster_at_left(upper);
         let deck = [P::Replication, P::Commits, P::Words, P::Writes, P::Latency, P::Throughput, P::Slots, P::Journal];
-        self.share(&deck, beside);
+        self.put_tabbed(&deck, right);
         self.put(P::Lesson, rest);
     }
 
     /// Returns the area next to the cluster. Side-by-side boxes need more width than a list; the subscriptions of several groups need that area.
     fn cluster_at_left(&mut self, area: Rect) -> Rect {
-        let (cluster, beside) = columns(area, area.width * if self.has_groups() { 43 } else { 45 } / 100);
+        let (cluster, right) = columns(area, area.width * if self.has_groups() { 43 } else { 45 } / 100);
         self.put(Panel::Cluster, cluster);
-        beside
+        right
     }
 
     fn projector(&mut self, body: Rect) {
@@ -241,6 +241,6 @@ impl PaneAllocator<'_> {
         self.put(Panel::Cluster, cluster);
         let mut deck = Panel::all_of(self.model);
         deck.retain(|panel| *panel != Panel::Cluster && (*panel != Panel::Lesson || self.view.has_lesson(self.model)));
-        self.share(&deck, rest);
+        self.put_tabbed(&deck, rest);
     }
 }

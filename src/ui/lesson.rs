@@ -30,7 +30,7 @@ impl LessonPage {
     fn of(area: Rect, script: &Script, model: Model, view: &View) -> Self {
         let inner = widgets::inset(area.inner(Margin::new(1, 1)), 2);
         let mut lines = markdown::render(&text::narration(script), usize::from(inner.width), &view.theme);
-        let mut foot = foot(script, model, inner, &lines, view);
+        let mut foot = footer(script, model, inner, &lines, view);
         // The keys that would continue apply to the present.
         if let Some(last) = foot.last_mut().filter(|_| view.past.is_some() && script.is_over()) {
             last.spans.truncate(1);
@@ -144,14 +144,14 @@ fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec
     let goal = script.goal();
     // Those of a question belong to its answer.
     let shown = script.text_step().filter(|step| step.word() != "ask").map_or(&[][..], |step| &step.show);
-    let shown = shown.iter().filter(|figure| goal.iter().all(|condition| condition.metric() != *figure));
+    let shown = shown.iter().filter(|metric| goal.iter().all(|condition| condition.metric() != *metric));
     let asked = |(n, condition): (usize, &Condition)| {
         let sign = if script.met.get(n) == Some(&true) { ("✔\u{a0}", theme.good) } else { ("○\u{a0}", theme.warn) };
         (sign, view.goal(condition, model))
     };
     let all = goal.iter().enumerate().map(asked);
     let mut spans = Vec::new();
-    for ((sign, style), text) in all.chain(shown.map(|figure| (("◆\u{a0}", theme.key), view.metric(figure, model)))) {
+    for ((sign, style), text) in all.chain(shown.map(|metric| (("◆\u{a0}", theme.key), view.metric(metric, model)))) {
         if !spans.is_empty() {
             spans.push(Span::raw("  "));
         }
@@ -167,12 +167,12 @@ fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec
 }
 
 /// What stays on the screen however long the text is: metrics, choices, the last check, and what happens now.
-fn foot(script: &Script, model: Model, area: Rect, text: &[Line<'_>], view: &View) -> Vec<Line<'static>> {
+fn footer(script: &Script, model: Model, area: Rect, text: &[Line<'_>], view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let (width, height) = (usize::from(area.width), area.height);
     let mut lines = metric_lines(script, model, width, view);
     lines.extend(choices(script, width, theme));
-    let vote = view.audience.as_ref().and_then(|room| room.vote(script, false));
+    let vote = view.audience.as_ref().and_then(|audience| audience.vote(script, false));
     lines.extend(vote.iter().flat_map(|vote| prose::wrap(vote, theme.info, width)));
     let above = lines.len();
     // A check that held is no news to a learner. A failed one gets more lines where the lesson stopped for it: the text above is over then.

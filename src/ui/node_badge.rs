@@ -37,9 +37,9 @@ pub(super) fn fault(fault: &Fault) -> String {
     match fault {
         Fault::Link(fault) => format!("{} {fault}", fault.kind.sign()),
         Fault::Isolated(end) => format!("╳ {end} is isolated"),
-        Fault::CutOff(places) => match &places[..] {
+        Fault::CutOff(regions) => match &regions[..] {
             [a, b] => format!("╳ {a} and {b} are cut off from each other"),
-            _ => format!("╳ region {} is cut off", places[0]),
+            _ => format!("╳ region {} is cut off", regions[0]),
         },
         Fault::Frozen(n) => format!("❄ {n} is frozen"),
         Fault::Down(n) => format!("✖ {n} is down"),

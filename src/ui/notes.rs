@@ -150,7 +150,7 @@ pub fn render_waiting(frame: &mut Frame, why: &str, view: &View) {
     super::canvas(frame.buffer_mut(), view, |buf| {
         let theme = &view.theme;
         head(buf, " notes", theme);
-        let body = foot(buf, &["  q quits"], theme.dim);
+        let body = draw_footer(buf, &["  q quits"], theme.dim);
         let width = usize::from(body.width);
         let mut lines = prose::wrap("Waiting for a lesson: replab play 07", theme.strong, width);
         lines.extend(prose::wrap(&safe_text(why), theme.dim, width));
@@ -165,7 +165,7 @@ fn head(buf: &mut Buffer, text: &str, theme: &Theme) {
 }
 
 /// Draws the last lines, and returns the area between them and the head.
-fn foot(buf: &mut Buffer, texts: &[&str], style: Style) -> Rect {
+fn draw_footer(buf: &mut Buffer, texts: &[&str], style: Style) -> Rect {
     let (area, above) = (buf.area, buf.area.height.saturating_sub(texts.len() as u16));
     let lines = texts.iter().map(|text| prose::clipped(text, style, usize::from(area.width)));
     widgets::lines(buf, widgets::below(area, above), lines);
@@ -189,9 +189,9 @@ fn draw(buf: &mut Buffer, lab: &str, notes: Option<&Notes>, now: u64, theme: &Th
     let body = match &notes.shows {
         Some(shows) => {
             let shows = format!("  The projector shows {}.", safe_text(shows));
-            foot(buf, &[&shows, "  All keys go there. Ctrl-C quits the notes."], theme.warn)
+            draw_footer(buf, &[&shows, "  All keys go there. Ctrl-C quits the notes."], theme.warn)
         }
-        None => foot(buf, &KEYS, theme.dim),
+        None => draw_footer(buf, &KEYS, theme.dim),
     };
     widgets::lines(buf, body, body_of(notes, now, usize::from(body.width), theme));
 }

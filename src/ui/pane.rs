@@ -10,7 +10,6 @@ use crate::ui::widgets;
 
 /// A region of the screen. Several panels may share it.
 pub(super) struct Pane {
-    /// The panel shown.
     pub panel: Panel,
     pub area: Rect,
     /// All panels that share the pane; empty where there is one.

@@ -22,7 +22,7 @@ pub(crate) fn clip(text: &str, max: usize) -> String {
     if max == 0 {
         return String::new();
     }
-    [head(text, max - 1).trim_end(), "…"].concat()
+    [fitting_prefix(text, max - 1).trim_end(), "…"].concat()
 }
 
 /// A line of one style, clipped.
@@ -53,7 +53,7 @@ pub(crate) fn end_in_ellipsis(line: &mut Line<'static>, width: usize) {
 }
 
 /// As much of the beginning as fits. Measured as a whole: some characters change the width of the one before.
-fn head(text: &str, max: usize) -> &str {
+fn fitting_prefix(text: &str, max: usize) -> &str {
     let ends = text.char_indices().map(|(i, c)| i + c.len_utf8());
     let end = ends.take_while(|end| text[..*end].width() <= max).last();
     &text[..end.unwrap_or(0)]
@@ -134,7 +134,7 @@ impl Wrapper {
         }
         let mut rest = bare;
         while !rest.is_empty() {
-            let piece = head(rest, self.max.saturating_sub(self.used));
+            let piece = fitting_prefix(rest, self.max.saturating_sub(self.used));
             if piece.is_empty() {
                 if self.used <= self.indent {
                     return; // a character wider than the whole line

@@ -41,7 +41,7 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     }
     let rest = widgets::lines(buf, inner, top);
     let rest = table(buf, rest, model, view);
-    widgets::line(buf, rest, minute(&model.readers, model.shared.now.0, width, theme));
+    widgets::line(buf, rest, stale_reads_chart(&model.readers, model.shared.now.0, width, theme));
 }
 
 /// The last column is left out in a narrow panel.
@@ -90,7 +90,7 @@ fn percent(share: f64) -> String {
 }
 
 /// The share of stale reads over the last minute: a full bar means that all were stale.
-fn minute(readers: &Readers, now: u64, width: usize, theme: &Theme) -> Line<'static> {
+fn stale_reads_chart(readers: &Readers, now: u64, width: usize, theme: &Theme) -> Line<'static> {
     const WORD: &str = "stale, last minute ";
     let columns = width.saturating_sub(WORD.len());
     if columns < 10 {

@@ -53,7 +53,7 @@ pub(super) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
     let each = if whole { usize::from(ZOOMED_LINES) } else { 1 + usize::from(deep) };
     let mentions = Mentions::of(model);
     let is_mentioned = |standby: &StandbyStatus| mentions.has(standby.name.as_str());
-    let span = span(&standbys);
+    let span = bar_range_bytes(&standbys);
     for (standby, row) in
         rows::fit(buf, body, &standbys, (each, view.scrolled(Panel::Replication)), is_mentioned, theme)
     {
@@ -149,7 +149,7 @@ fn legend(theme: &Theme, pieces: &[usize]) -> Line<'static> {
 }
 
 /// Bytes that the bar's last three quarters stand for.
-fn span(standbys: &[StandbyStatus]) -> u64 {
+fn bar_range_bytes(standbys: &[StandbyStatus]) -> u64 {
     let gaps = standbys.iter().flat_map(|r| r.stages.iter().flatten().filter_map(|s| Some(r.wal?.bytes_ahead_of(*s))));
     gaps.fold(SMALLEST_SPAN, u64::max)
 }
@@ -168,16 +168,16 @@ impl StandbyColumns {
     fn of(width: u16, standbys: &[StandbyStatus], model: Model) -> Self {
         let longest = standbys.iter().map(|r| prose::width(&row_name(r, model)) + 2).max().unwrap_or(9).min(14) as u16;
         let mut c = Self { name: longest.max(8), state: 17, sync: 9, bar: 0, behind: 8, lag: 0 };
-        if width < c.used() {
-            c.name = (c.name + width).saturating_sub(c.used()).min(longest).max(6);
+        if width < c.used_width() {
+            c.name = (c.name + width).saturating_sub(c.used_width()).min(longest).max(6);
         }
         // "heard 58.2 s ago" still fits.
-        c.state -= u16::from(width < c.used());
-        if width >= c.used() + 9 {
+        c.state -= u16::from(width < c.used_width());
+        if width >= c.used_width() + 9 {
             c.lag = 8;
         }
-        if width >= c.used() + 27 {
-            c.bar = width - c.used() - 1;
+        if width >= c.used_width() + 27 {
+            c.bar = width - c.used_width() - 1;
         }
         // Space for "last heard 58.2 s ago".
         if c.bar > 14 {
@@ -190,7 +190,7 @@ impl StandbyColumns {
         [self.name, self.state, self.sync, self.bar, self.behind, self.lag]
     }
 
-    fn used(&self) -> u16 {
+    fn used_width(&self) -> u16 {
         self.widths().iter().map(|w| w + u16::from(*w > 0)).sum::<u16>() - 1
     }
 
@@ -221,13 +221,13 @@ impl StandbyColumns {
     }
 }
 
-fn fresh(standby: &StandbyStatus) -> bool {
+fn is_fresh(standby: &StandbyStatus) -> bool {
     matches!(standby.link, LinkStatus::Connected(_))
 }
 
 /// Stale values are dimmed.
 fn value_style(standby: &StandbyStatus, theme: &Theme) -> Style {
-    if fresh(standby) { Style::new() } else { theme.dim }
+    if is_fresh(standby) { Style::new() } else { theme.dim }
 }
 
 fn state(standby: &StandbyStatus, width: u16, theme: &Theme) -> Span<'static> {
@@ -247,7 +247,9 @@ fn state(standby: &StandbyStatus, width: u16, theme: &Theme) -> Span<'static> {
 fn sync(standby: &StandbyStatus, theme: &Theme) -> Span<'static> {
     match standby.sync_state {
         None => Span::styled("–", theme.dim),
-        Some(part @ (SyncState::Sync | SyncState::Quorum)) if fresh(standby) => Span::styled(part.word(), theme.strong),
+        Some(part @ (SyncState::Sync | SyncState::Quorum)) if is_fresh(standby) => {
+            Span::styled(part.word(), theme.strong)
+        }
         Some(part) => Span::styled(part.word(), value_style(standby, theme)),
     }
 }
@@ -273,7 +275,7 @@ fn bar_line(standby: &StandbyStatus, width: u16, span: u64, theme: &Theme) -> Li
     let mut spans = Vec::with_capacity(5);
     for (i, step) in [replay, flush, write, sent].into_iter().enumerate() {
         let to = step.map_or(from, reach).max(from);
-        let style = if fresh(standby) { theme.steps[i] } else { theme.dim };
+        let style = if is_fresh(standby) { theme.steps[i] } else { theme.dim };
         spans.push(Span::styled(PIECES[i].0.repeat((to - from) as usize), style));
         from = to;
     }

@@ -18,13 +18,13 @@ impl Mentions {
     /// What the lesson mentions now.
     pub fn of(model: Model) -> Self {
         let Some(script) = &model.shared.script else { return Self(BTreeSet::new()) };
-        let mut words = words_of(&text::text(script));
+        let mut words = word_set(&text::text(script));
         // An article, and no group's name.
         words.remove("a");
         words.extend(script.highlights().iter().map(ToString::to_string));
         let shown = script.text_step().into_iter().flat_map(|step| &step.show);
-        words.extend(shown.flat_map(|metric| words_of(&metric.to_string())));
-        words.extend(script.goal().iter().flat_map(|condition| words_of(&condition.text)));
+        words.extend(shown.flat_map(|metric| word_set(&metric.to_string())));
+        words.extend(script.goal().iter().flat_map(|condition| word_set(&condition.text)));
         Self(words)
     }
 
@@ -33,7 +33,7 @@ impl Mentions {
     }
 }
 
-fn words_of(text: &str) -> BTreeSet<String> {
+fn word_set(text: &str) -> BTreeSet<String> {
     let words = text.split(|c: char| !(c.is_alphanumeric() || "_-".contains(c)));
     words.filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }

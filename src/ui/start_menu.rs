@@ -23,7 +23,6 @@ const LONGEST: u16 = 60;
 /// The indent of an explanation below its entry.
 const BELOW: usize = 7;
 
-/// What an entry opens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MenuTarget {
     Sandbox,
@@ -70,14 +69,12 @@ pub struct StartMenu {
 /// What the start screen asks of the app.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StartIntent {
-    /// Open this entry.
     Open(MenuTarget),
     /// Explain the keys and the words on the screen.
     Help,
     Quit,
     /// Redraw the whole screen.
     Redraw,
-    /// Suspend the program.
     Suspend,
 }
 

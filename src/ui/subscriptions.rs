@@ -23,7 +23,6 @@ const LIVE_MS: u64 = 5_000;
 
 /// How a subscription is drawn.
 pub(super) struct SubscriptionArrow {
-    /// Its state.
     pub word: String,
     /// The character of its line.
     pub line: &'static str,

@@ -92,7 +92,7 @@ fn background(theme: &Theme) -> u32 {
 fn draw(page: &mut Markup, buffer: &Buffer, theme: &Theme) {
     for (y, row) in buffer.content.chunks(usize::from(buffer.area.width.max(1))).enumerate() {
         for run in runs(row, theme) {
-            run.ground(page, y, background(theme));
+            run.draw_background(page, y, background(theme));
         }
         for run in runs(row, theme) {
             run.text(page, y);
@@ -117,8 +117,8 @@ fn runs<'a>(row: &'a [Cell], theme: &'a Theme) -> impl Iterator<Item = CellRun<'
 }
 
 impl CellRun<'_> {
-    fn ground(&self, page: &mut Markup, y: usize, ground: u32) {
-        if self.style.bg == ground {
+    fn draw_background(&self, page: &mut Markup, y: usize, default_bg: u32) {
+        if self.style.bg == default_bg {
             return;
         }
         let (x, y, width, fill) =
@@ -146,8 +146,8 @@ impl CellRun<'_> {
             positions.extend(std::iter::repeat_n(here, cell.symbol().chars().count()));
             text.push_str(cell.symbol());
         }
-        let (positions, foot, ink) = (positions.join(" "), y as f64 * HEIGHT + BASELINE, hex(self.style.fg));
-        let mut attributes: Vec<Attribute<'_>> = vec![("x", &positions), ("y", &foot), ("fill", &ink)];
+        let (positions, baseline, fill) = (positions.join(" "), y as f64 * HEIGHT + BASELINE, hex(self.style.fg));
+        let mut attributes: Vec<Attribute<'_>> = vec![("x", &positions), ("y", &baseline), ("fill", &fill)];
         for (_, name, value) in MODIFIERS.iter().filter(|(kind, ..)| self.style.modifier.contains(*kind)) {
             attributes.push((name, value));
         }
@@ -160,10 +160,10 @@ fn is_blank(cell: &Cell) -> bool {
 }
 
 pub(super) fn cell_style(cell: &Cell, theme: &Theme) -> CellStyle {
-    let ink = colour(Some(cell.fg), colour(theme.base.fg, 0xd7_dee8));
-    let ground = colour(Some(cell.bg), background(theme));
-    let (ink, ground) = if cell.modifier.contains(Modifier::REVERSED) { (ground, ink) } else { (ink, ground) };
-    CellStyle { fg: ink, bg: ground, modifier: cell.modifier }
+    let fg = colour(Some(cell.fg), colour(theme.base.fg, 0xd7_dee8));
+    let bg = colour(Some(cell.bg), background(theme));
+    let (fg, bg) = if cell.modifier.contains(Modifier::REVERSED) { (bg, fg) } else { (fg, bg) };
+    CellStyle { fg, bg, modifier: cell.modifier }
 }
 
 fn x_position(column: usize) -> String {

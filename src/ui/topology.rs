@@ -74,11 +74,11 @@ impl Drawing {
 /// The last timelines that fit, with where each forked off: "tl 1→2 at 0/3000060 · "; where two histories parted: "1→2 at ..., 1→2 at ...".
 fn lineage(model: Model, width: usize) -> String {
     let forks: Vec<&Timeline> = model.timelines.iter().filter(|t| t.parent.is_some()).collect();
-    let texts = (0..forks.len()).map(|first| format!("tl {} · ", forks_in_words(model, &forks[first..])));
+    let texts = (0..forks.len()).map(|first| format!("tl {} · ", describe_forks(model, &forks[first..])));
     prose::first_fitting(texts, width).unwrap_or_default()
 }
 
-fn forks_in_words(model: Model, forks: &[&Timeline]) -> String {
+fn describe_forks(model: Model, forks: &[&Timeline]) -> String {
     let mut text = String::new();
     let mut last: Option<&Timeline> = None;
     for fork in forks {
@@ -172,12 +172,12 @@ impl<'a> NodeTree<'a> {
         let roots = nodes.iter().filter(|node| upstream(node).is_none_or(|up| model.node(up).is_none()));
         // The nodes that are left in the end follow each other in circles, which shouldn't be.
         for root in model.group.primary_node().into_iter().chain(roots).chain(nodes) {
-            tree.grow(root, None);
+            tree.add_subtree(root, None);
         }
         tree
     }
 
-    fn grow(&mut self, node: &'a Node, parent: Option<usize>) {
+    fn add_subtree(&mut self, node: &'a Node, parent: Option<usize>) {
         if self.branches.iter().any(|branch| std::ptr::eq(branch.node, node)) {
             return;
         }
@@ -185,7 +185,7 @@ impl<'a> NodeTree<'a> {
         let depth = parent.map_or(0, |p| self.branches[p].depth + 1);
         self.branches.push(Branch { node, parent, depth, last: false });
         for child in model.group.nodes.iter().filter(|child| upstream(child) == Some(&node.name)) {
-            self.grow(child, Some(me));
+            self.add_subtree(child, Some(me));
         }
         if let Some(last) = self.children(me).last() {
             self.branches[last].last = true;
@@ -237,16 +237,22 @@ impl<'a> NodeTree<'a> {
     }
 
     /// What is wrong with a node's link to its upstream; else the distance, while the link is live.
-    fn link_remark(&self, at: usize, width: usize) -> Option<String> {
+    fn upstream_label(&self, at: usize, width: usize) -> Option<String> {
         let node = self.node(at);
         let (up, own) = (LinkEnd::Node(node.upstream.clone()?), LinkEnd::Node(node.name.clone()));
-        remark(self.model, &up, &own, width, matches!(self.subscription(at), StreamState::Live(_)))
+        link_annotation(self.model, &up, &own, width, matches!(self.subscription(at), StreamState::Live(_)))
     }
 
     /// What is wrong between the clients and a node; else the distance, where they write there.
-    fn clients_remark(&self, at: usize, width: usize) -> Option<String> {
+    fn clients_label(&self, at: usize, width: usize) -> Option<String> {
         let name = &self.node(at).name;
-        remark(self.model, &LinkEnd::Client, &LinkEnd::Node(name.clone()), width, self.model.writer.writes_to(name))
+        link_annotation(
+            self.model,
+            &LinkEnd::Client,
+            &LinkEnd::Node(name.clone()),
+            width,
+            self.model.writer.writes_to(name),
+        )
     }
 
     /// The sign and colour of the clients at a node, where they write there or their route has a remark.
@@ -298,7 +304,7 @@ impl StreamState {
 }
 
 /// The faults of a link; without any, its distance if it `is_used`.
-fn remark(model: Model, up: &LinkEnd, below: &LinkEnd, width: usize, is_used: bool) -> Option<String> {
+fn link_annotation(model: Model, up: &LinkEnd, below: &LinkEnd, width: usize, is_used: bool) -> Option<String> {
     let distance = || model.shared.regions.away(up, below).filter(|_| is_used).map(|away| away.to_string());
     Some(faults(model, up, below, width)).filter(|text| !text.is_empty()).or_else(distance)
 }
@@ -385,7 +391,7 @@ fn activity(model: Model, node: &Node, standby: Option<&StandbyStatus>, waits: u
     match (node.role(), standby) {
         (Some(Role::Primary), _) if is_foreign => "another cluster".to_owned(),
         (Some(Role::Primary), _) if model.writer.writes_to(&node.name) => load(model, waits),
-        (Some(Role::Standby), Some(status)) => behind(status),
+        (Some(Role::Standby), Some(status)) => describe_lag(status),
         _ => String::new(),
     }
 }
@@ -403,7 +409,7 @@ fn load(model: Model, waits: usize) -> String {
     }
 }
 
-fn behind(standby: &StandbyStatus) -> String {
+fn describe_lag(standby: &StandbyStatus) -> String {
     match (&standby.link, standby.behind) {
         (LinkStatus::Disconnected, _) => "disconnected".to_owned(),
         (LinkStatus::Forked, _) => "can't follow: forked".to_owned(),

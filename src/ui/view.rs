@@ -140,7 +140,6 @@ pub trait Window: Any + Debug + Send {
     /// What the presenter's notes call it.
     fn name(&self) -> &'static str;
 
-    /// Draws the window.
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View);
 
     /// Takes a key. Meanwhile the window isn't among those of the view.

@@ -39,10 +39,10 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let inner = widgets::inset(inner, 1);
     let width = usize::from(inner.width);
     let mut top = prose::wrap_spans(&describe_plan(model, width, theme), width, 0);
-    if let Some(why) = trouble(model) {
+    if let Some(why) = blocked_reason(model) {
         top.push(prose::clipped(&format!("▲ {why}"), theme.warn, width));
     }
-    top.extend(programs(model).map(|text| prose::clipped(&text, theme.info, width)));
+    top.extend(describe_applications(model).map(|text| prose::clipped(&text, theme.info, width)));
     let verdict = model.verification.as_ref().map_or_else(Vec::new, |v| verdict(model, v, width, theme));
     let rest = widgets::lines(buf, inner, top);
     let grid = counts_grid(buf, rest, rest.height.saturating_sub(verdict.len() as u16), model, theme);
@@ -50,7 +50,7 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
 }
 
 /// The connections of the user's applications.
-fn programs(model: Model) -> Option<String> {
+fn describe_applications(model: Model) -> Option<String> {
     let here = |t: &&Traffic| t.external && t.open > 0 && t.to.node().is_some_and(|node| model.node(node).is_some());
     let all: Vec<&Traffic> = model.shared.traffic.iter().filter(here).collect();
     let sum = |of: fn(&Traffic) -> u64| all.iter().map(|t| of(t)).sum::<u64>();
@@ -60,7 +60,7 @@ fn programs(model: Model) -> Option<String> {
 }
 
 /// What blocks the clients: in our words first, then in the system's or the server's.
-fn trouble(model: Model) -> Option<String> {
+fn blocked_reason(model: Model) -> Option<String> {
     let why = model.writer.pulse.last_error.as_ref()?;
     let target = model.writer.plan.target.as_ref().filter(|_| model.writer.pulse.connected == 0);
     Some(match target {

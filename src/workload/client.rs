@@ -38,7 +38,6 @@ pub(super) struct WriterClient {
     retired: Arc<AtomicBool>,
 }
 
-/// Why a session ends.
 enum SessionEnd {
     Lost(String),
     /// The target has changed or is gone, or all writers end.

@@ -98,10 +98,10 @@ impl WriterMetrics {
     /// Consumes an event. Returns the messages that must not wait for the next report.
     fn record(&mut self, event: WriterEvent) -> Vec<Msg> {
         match event {
-            WriterEvent::PendingWrites { tried, completed: settled } => {
-                let acked = settled.iter().filter(|(_, ack)| matches!(ack, Ack::Acked | Ack::AckedWithWarning));
+            WriterEvent::PendingWrites { tried, completed } => {
+                let acked = completed.iter().filter(|(_, ack)| matches!(ack, Ack::Acked | Ack::AckedWithWarning));
                 self.commits += acked.map(|(range, _)| range.count()).sum::<u64>();
-                return vec![Msg::Tried(tried), Msg::Wrote(settled)];
+                return vec![Msg::Tried(tried), Msg::Wrote(completed)];
             }
             WriterEvent::FirstAck(name) => return name.parse().map(Msg::FirstAck).into_iter().collect(),
             WriterEvent::Latency(latency) => self.latency = (latency.count > 0).then_some(latency),

@@ -23,9 +23,7 @@ const IN_FLIGHT_THRESHOLD: Duration = Duration::from_millis(50);
 pub struct Latency {
     /// The number of responses, excluding unknown outcomes.
     pub count: u64,
-    /// The median.
     pub p50_us: u64,
-    /// The 99th percentile.
     pub p99_us: u64,
     pub max_us: u64,
 }
@@ -123,7 +121,7 @@ impl PendingWrites {
         self.wake(&mut batch);
     }
 
-    /// The current target has acknowledged a write. Call it after [`Self::settled`].
+    /// The current target has acknowledged a write. Call it after [`Self::record_outcome`].
     pub(super) fn record_target_ack(&self) {
         let mut batch = self.batch();
         if let Some(target) = batch.awaited.take() {

@@ -29,12 +29,10 @@ const READ_YOUR_WRITES_TIMEOUT: Duration = Duration::from_secs(10);
 /// The initial and maximum interval for polling whether a server has replayed that write.
 const REPLAY_POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 
-/// The readers' configuration.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ReadPlan {
     /// A new number restarts the clients and discards what each has seen.
     pub asked: u64,
-    /// The number of clients.
     pub clients: u32,
     /// Reads per second of all clients together; None: as fast as they are answered.
     pub rate: Option<f64>,

@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 /// A lab in another terminal.
 pub(super) struct Lab {
     pub(super) env: TestEnv,
-    beside: BackgroundLab,
+    background: BackgroundLab,
     path: String,
 }
 
@@ -25,7 +25,7 @@ impl Lab {
         let env = TestEnv::on(backend)?;
         let programs = pgserver::programs_or_skip()?;
         let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
-        let lab = Self { beside: BackgroundLab::start(&env, &[]), env, path };
+        let lab = Self { background: BackgroundLab::start(&env, &[]), env, path };
         let ruled = lab.call(&["do", "sync first 1 (s1, s2)"]);
         assert!(ruled.status.success(), "{ruled:?}");
         Some(lab)
@@ -52,15 +52,15 @@ impl Lab {
     }
 
     pub(super) fn close(mut self) {
-        let (pid, passfile) = (self.beside.pid(), self.variables()["PGPASSFILE"].clone());
+        let (pid, passfile) = (self.background.pid(), self.variables()["PGPASSFILE"].clone());
         assert!(std::path::Path::new(&passfile).exists());
-        assert_eq!(self.beside.terminate(Signal::INT), Some(130));
-        assert!(!std::path::Path::new(&passfile).exists(), "it goes with the lab");
+        assert_eq!(self.background.terminate(Signal::INT), Some(130));
+        assert!(!std::path::Path::new(&passfile).exists(), "the password file outlived the lab");
         assert!(self.env.labs_of(pid).is_empty());
     }
 }
 
-/// A driver that knows several hosts: which server it comes to.
+/// The server that a multi-host driver connects to.
 fn driver(variables: &BTreeMap<String, String>) -> String {
     let mut config: tokio_postgres::Config = variables["DATABASE_URL"].parse().unwrap();
     let passfile = std::fs::read_to_string(&variables["PGPASSFILE"]).unwrap();
@@ -147,7 +147,7 @@ exit 7"#;
     assert!(env.lab_dirs_are_empty());
 }
 
-/// Where no lab runs, `eval` must not fall through to another server.
+/// Without a running lab, `eval` must not fall through to another server.
 #[test]
 fn without_a_lab_the_environment_is_an_error_for_a_shell() {
     let env = TestEnv::prepared(Backend::Process);

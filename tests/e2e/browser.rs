@@ -57,7 +57,7 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
                 continue;
             };
             browser.click("#play");
-            assert_eq!(browser.eval(ASKS), true, "the film waits for the answer");
+            assert_eq!(browser.eval(ASKS), true, "playback waits for the answer");
             browser.screenshot(&format!("lesson-{}", size.0));
             // The first one right by the mouse, the second one wrong by a key.
             if std::mem::take(&mut is_first) {
@@ -68,7 +68,7 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
                 browser.until_text("✖ Not quite");
             }
         }
-        browser.until_text("You answered 1 of 2 questions right");
+        browser.until_text("You answered 1 of 2 questions correctly");
         let end = browser.eval("$('screen').innerText");
         browser.drag("#bar", 0.99, 0.3);
         browser.until("Math.abs($('bar').value / $('bar').max - 0.3) < 0.05");
@@ -87,7 +87,7 @@ fn report_page_shows_verdict_with_steps_collapsed() {
     browser.open(&url(&env, "07.html"));
     browser.until(PLAYS);
     let text = browser.text();
-    for part in ["No promise was broken", "What to remember", "Questions and answers", "Go on"] {
+    for part in ["No guarantee was broken", "What to remember", "Questions and answers", "Continue"] {
         assert!(text.contains(part), "{part} is not in {text}");
     }
     assert!(!text.contains("sync_state(s1)"));
@@ -152,7 +152,7 @@ fn viewers_follow_a_class_through_rewind_and_reconnect() {
     projector.until_text("3 viewers");
     back.click("#play");
     back.press("ArrowLeft");
-    back.until_text("This is the past");
+    back.until_text("Viewing the past");
     let refuses = DirectionFaults { refuse: true, ..DirectionFaults::default() };
     wifi.set(RelayFaults { up: refuses, down: refuses });
     lost.until_text("No connection");

@@ -32,7 +32,7 @@ impl ChaosRun {
         let mut run = Self { child, labs: BTreeSet::new() };
         let end = Instant::now() + DEADLINE;
         while run.labs.is_empty() {
-            assert!(Instant::now() < end, "no lab came");
+            assert!(Instant::now() < end, "no lab started");
             assert!(run.child.try_wait().unwrap().is_none(), "it ended: {}", run.end(env).err);
             run.labs = env.labs_of(run.child.id());
         }
@@ -74,7 +74,7 @@ fn has_guarantee(round: &RoundReport) -> bool {
 }
 
 /// Short fixed seeds, chosen for their first rounds, which a slow machine gets through too: 5 and 17 begin with a failover, 6 and 18
-/// with a switchover, 8 with an automatic failover; 5 and 17 under a rule that promises something.
+/// with a switchover, 8 with an automatic failover; 5 and 17 under a rule that guarantees durability.
 fn seeds_pass(backend: Backend, seeds: &[&str]) {
     let Some(env) = TestEnv::on(backend) else { return };
     for seed in seeds {
@@ -89,10 +89,7 @@ fn seeds_pass(backend: Backend, seeds: &[&str]) {
         for round in &chaos.rounds {
             assert!(round.recovered_after_ms.is_some() && round.verdict.as_deref() == Some("sound"), "{round:?}");
             assert!(!round.actions.is_empty(), "{round:?}");
-            assert!(
-                round.guaranteed > 0 || !has_guarantee(round),
-                "nothing was promised that could be broken: {round:?}"
-            );
+            assert!(round.guaranteed > 0 || !has_guarantee(round), "no write had a durability guarantee: {round:?}");
         }
         assert!(chaos.rounds.iter().any(has_guarantee) || !["5", "17"].contains(seed), "{:?}", chaos.rounds);
         let done = chaos.rounds.iter().flat_map(|r| &r.actions).filter(|a| a.outcome == "done").count();
@@ -157,7 +154,7 @@ fn signal_stops_chaos_without_leftovers() {
         let mut line = String::new();
         while !line.starts_with("round ") {
             line.clear();
-            assert!(lines.read_line(&mut line).unwrap() > 0, "it ended by itself");
+            assert!(lines.read_line(&mut line).unwrap() > 0, "it exited before the signal");
         }
         kill_process(Pid::from_child(&run.child), signal).unwrap();
         run.child.stdout = Some(lines.into_inner());
@@ -173,7 +170,7 @@ fn invalid_options_are_rejected() {
         (&["chaos", "--faults", "fire"][..], "possible values: kill, stop, freeze"),
         (&["chaos", "--for", "soon"], "for example 30s or 2m"),
         (&["chaos", "--standbys", "0"], "1..=16"),
-        (&["chaos", "--read-only"], "leave --read-only out"),
+        (&["chaos", "--read-only"], "omit --read-only"),
     ] {
         let out = env.replab(words).output().unwrap();
         let err = String::from_utf8_lossy(&out.stderr);
@@ -199,7 +196,7 @@ fn multi_primary_copies_converge() {
     let printed = ChaosRun::start(&env, &["chaos", "--masters", "2", "--seed", "2", "--for", "15s"]).end(&env);
     assert_eq!(printed.code, Some(0), "{printed:?}");
     assert!(
-        printed.out.contains("copies of two groups: converged") && printed.out.contains(" held, 0 did not"),
+        printed.out.contains("copies of two groups: converged") && printed.out.contains(" passed, 0 failed"),
         "{printed:?}"
     );
 }

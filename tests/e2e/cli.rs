@@ -141,7 +141,7 @@ fn faults_are_healed_before_the_verdict() {
     std::fs::write(&lesson, text).unwrap();
     let out = capture(&env.replab(&["play", lesson.to_str().unwrap()]).stdin(Stdio::null()).output().unwrap());
     assert_eq!(out.code, 0, "{}{}", out.out, out.err);
-    let summary = ["is cut, silently", "  heal\n", "every link works again", "  verify\n", "No promise was broken"];
+    let summary = ["is cut, silently", "  heal\n", "every link works again", "  verify\n", "No guarantee was broken"];
     in_order(&out.out, &summary);
 }
 
@@ -170,7 +170,7 @@ fn command_line_settings_apply() {
 fn in_order(text: &str, parts: &[&str]) {
     let mut rest = text;
     for part in parts {
-        rest = rest.split_once(part).unwrap_or_else(|| panic!("no {part}, or not at its place, in\n{text}")).1;
+        rest = rest.split_once(part).unwrap_or_else(|| panic!("no {part}, or out of order, in\n{text}")).1;
     }
 }
 
@@ -199,7 +199,7 @@ fn usage_errors_exit_2_with_a_hint() {
     }
 }
 
-/// A directory of programs that do nothing but say this version.
+/// A directory of programs that only print this version.
 fn programs_of(version: &str) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     for program in ["postgres", "initdb", "pg_basebackup", "pg_rewind", "pg_controldata", "psql"] {
@@ -263,9 +263,9 @@ fn data_goes_to_standard_output() {
     }
 }
 
-/// Each verb has its section, with the options that only it has.
+/// Each subcommand has a section with its own options.
 #[test]
-fn the_manual_page_has_every_verb() {
+fn man_page_has_every_subcommand() {
     let page = plain(&["man"]).out.replace('\\', "");
     let sections: Vec<&str> = page.split("\n.SH ").collect();
     for (verb, parts) in [
@@ -336,7 +336,9 @@ fn lesson_ends_when_stdout_closes() {
 /// The lines that `--keep` leaves to connect with: the node's name and the command, as printed.
 fn connect_commands(out: &str) -> Vec<(String, String)> {
     let lines = out.lines().filter_map(|l| l.trim().strip_prefix("PGPASSFILE=")?.split_once("# "));
-    lines.map(|(door, who)| (who.split(',').next().unwrap().to_owned(), format!("PGPASSFILE={door}"))).collect()
+    lines
+        .map(|(command, comment)| (comment.split(',').next().unwrap().to_owned(), format!("PGPASSFILE={command}")))
+        .collect()
 }
 
 /// Runs SQL on a kept server using the connection command exactly as printed.
@@ -350,7 +352,7 @@ fn query_via(connect_command: &str, sql: &str) -> String {
 fn until(what: &str, holds: impl Fn() -> bool) {
     let end = std::time::Instant::now() + std::time::Duration::from_secs(30);
     while !holds() {
-        assert!(std::time::Instant::now() < end, "waited in vain for {what}");
+        assert!(std::time::Instant::now() < end, "timed out waiting for {what}");
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
 }
@@ -371,23 +373,23 @@ fn check_kept_servers(backend: Backend) {
     }
     let labs = env.labs_of(child.id());
     assert_eq!((child.wait().unwrap().code(), labs.len()), (Some(0), 1), "{out}");
-    let doors = connect_commands(&out);
-    let door = |node: &str| &doors.iter().find(|(name, _)| name == node).expect(node).1;
+    let commands = connect_commands(&out);
+    let command_for = |node: &str| &commands.iter().find(|(name, _)| name == node).expect(node).1;
     until("both standbys", || {
-        query_via(door("p"), "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'") == "2"
+        query_via(command_for("p"), "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'") == "2"
     });
-    query_via(door("p"), "CREATE TABLE after (word text); INSERT INTO after VALUES ('still here')");
+    query_via(command_for("p"), "CREATE TABLE after (word text); INSERT INTO after VALUES ('still here')");
     for standby in ["s1", "s2"] {
-        until("the table", || query_via(door(standby), "SELECT to_regclass('after') IS NOT NULL") == "t");
-        until("the row", || query_via(door(standby), "SELECT word FROM after") == "still here");
+        until("the table", || query_via(command_for(standby), "SELECT to_regclass('after') IS NOT NULL") == "t");
+        until("the row", || query_via(command_for(standby), "SELECT word FROM after") == "still here");
     }
     let would = capture(&env.replab(&["clean", "--dry-run"]).output().unwrap());
     assert!(would.code == 0 && would.out.contains("would remove"), "{}{}", would.out, would.err);
-    assert_eq!(query_via(door("p"), "SELECT 1"), "1", "a dry run removes nothing");
+    assert_eq!(query_via(command_for("p"), "SELECT 1"), "1", "a dry run removes nothing");
     let cleaned = capture(&env.replab(&["clean"]).output().unwrap());
     assert_eq!(cleaned.code, 0, "{}{}", cleaned.out, cleaned.err);
     env.assert_gone(&labs);
-    let passfile = doors[0].1.split_whitespace().next().unwrap().trim_start_matches("PGPASSFILE=");
+    let passfile = commands[0].1.split_whitespace().next().unwrap().trim_start_matches("PGPASSFILE=");
     assert!(!std::path::Path::new(passfile).exists(), "{passfile} holds a password of a lab that is gone");
 }
 

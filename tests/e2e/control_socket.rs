@@ -115,7 +115,7 @@ fn socket_accepts_commands_and_survives_garbage() {
 
     let mut second = BackgroundLab::start(&env, &["--standbys", "1", "--read-only"]);
     let several = run_do(&env, &["kill p"]);
-    assert!(several.code == 2 && several.err.contains("say which one: --lab"), "{}", several.err);
+    assert!(several.code == 2 && several.err.contains("choose one: --lab"), "{}", several.err);
     let refused = run_do(&env, &["--lab", &second.lab, "kill p"]);
     assert!(refused.code == 1 && refused.err.contains("this lab is read-only"), "{}", refused.err);
     let second_socket = second.socket(&env);
@@ -123,7 +123,7 @@ fn socket_accepts_commands_and_survives_garbage() {
     assert!(second_socket.exists());
     let cleaned = capture(env.replab(&["clean"]).output().unwrap());
     assert!(cleaned.out.contains(&format!("removed socket of lab {}", second.lab)), "{} {}", cleaned.out, cleaned.err);
-    assert!(!second_socket.exists() && socket.exists(), "only the one that nobody listens to goes");
+    assert!(!second_socket.exists() && socket.exists(), "only the stale socket is removed");
     assert_eq!(run_do(&env, &["verify"]).code, 0);
 
     assert_eq!(lab.terminate(Signal::TERM), Some(143));
@@ -142,7 +142,7 @@ ask = "Which of them?"
 choices = ["this one", "that one"]
 answer = 2
 why = "So."
-note = "Wait for the room to vote."
+note = "Wait for the class to vote."
 [[step]]
 say = "Hello two"
 "#;
@@ -155,7 +155,7 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     let file = dir.path().join("talk.toml");
     fs::write(&file, TALK).unwrap();
     let mut lesson = Terminal::start(&env, &["play", file.to_str().unwrap()], (160, 45));
-    lesson.until_text("Space  goes on");
+    lesson.until_text("Space  continues");
     let mut plain = env.replab(&["notes"]).stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
     let (tx, printed) = mpsc::channel();
     let output = BufReader::new(plain.stdout.take().unwrap());
@@ -177,23 +177,23 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     until("next  ask Which of them? (right is 2: that one)");
     let mut screen = Terminal::start(&env, &["notes"], (80, 24));
     screen.until_text("say Hello one");
-    screen.until_text("note at text 2  Wait for the room to vote.");
+    screen.until_text("note at text 2  Wait for the class to vote.");
     // The lesson continues from here, too.
     screen.keys(" ");
-    until("note  Wait for the room to vote.");
+    until("note  Wait for the class to vote.");
     screen.until_text("waits for an answer");
     screen.until("the note at the left edge", |s| {
-        s.lines().any(|l| l.trim() == "Wait for the room to vote.").then_some(())
+        s.lines().any(|l| l.trim() == "Wait for the class to vote.").then_some(())
     });
-    let acted = run_do(&env, &["answer 2"]);
-    assert_eq!(acted.code, 0, "{}", acted.err);
+    let reply = run_do(&env, &["answer 2"]);
+    assert_eq!(reply.code, 0, "{}", reply.err);
     screen.until_text("answer to text 2");
-    let acted = run_do(&env, &["write 3"]);
-    assert_eq!(acted.code, 0, "{}", acted.err);
+    let reply = run_do(&env, &["write 3"]);
+    assert_eq!(reply.code, 0, "{}", reply.err);
     lesson.until("what was done from outside, by its name", |s| s.contains(" do     ").then_some(()));
     lesson.keys("X");
-    until("no lesson plays");
-    screen.until_text("no lesson plays");
+    until("no lesson is playing");
+    screen.until_text("no lesson is running");
     let labs = env.labs_of(lesson.pid());
     lesson.keys("q");
     lesson.until_text("destroy the lab");
@@ -224,13 +224,13 @@ fn one_notes_terminal_follows_a_whole_class() {
     let mut class = Terminal::start(&env, &["class", &first, &second, "--for", "40m"], (100, 30));
     notes.until_text("The first talk");
     notes.until_text("lesson 1 of 2 · minute 0, planned 0 to 20");
-    class.until_text("Space  goes on");
+    class.until_text("Space  continues");
     notes.keys("i");
     notes.until_text("The projector shows the SQL window");
-    notes.keys("SELECT 40 + 2 AS told");
-    class.until_text("AS told");
+    notes.keys("SELECT 40 + 2 AS total");
+    class.until_text("AS total");
     notes.keys("\r");
-    class.until("the answer as a table", |s| (s.contains("┃ told") && s.contains("┃ 42")).then_some(()));
+    class.until("the answer as a table", |s| (s.contains("┃ total") && s.contains("┃ 42")).then_some(()));
     notes.keys("\x1b");
     notes.until_text("waits for Space");
     notes.until_text("Space next");

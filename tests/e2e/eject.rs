@@ -85,16 +85,16 @@ fn rejoins_as_standby(cluster: &Cluster<'_>) {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn ejected_cluster_runs_without_replab() {
-    // 17 keeps its data in another place than 18.
+    // 17 keeps its data in a different directory than 18.
     if !Backend::Docker(18).is_available() || !Backend::Docker(17).is_available() || !has_compose() {
         return;
     }
-    let place = tempfile::tempdir().unwrap();
-    let dir = place.path().join("replab-ejected-not-started");
+    let tmp = tempfile::tempdir().unwrap();
+    let dir = tmp.path().join("replab-ejected-not-started");
     eject(&dir, "replab/postgres:18", &["--sync", "any 1 (s1, s2)", "--set", "work_mem=8MB"]);
     let settings = std::fs::read_to_string(dir.join("p.conf")).unwrap();
     assert!(settings.contains("work_mem = '8MB'\n") && settings.contains("= 'ANY 1 (s1, s2)'\n"), "{settings}");
-    let dir = place.path().join("replab-ejected-standbys");
+    let dir = tmp.path().join("replab-ejected-standbys");
     // The rule is in force from the start.
     let lab = Lab::open(Backend::Docker(18)).expect("its image is here");
     let eject_it = format!("eject {}", dir.display());
@@ -124,13 +124,13 @@ fn ejected_cluster_runs_without_replab() {
         );
         rejoins_as_standby(&cluster);
     }
-    let dir = place.path().join("replab-ejected-masters");
-    let topology = place.path().join("two.toml");
+    let dir = tmp.path().join("replab-ejected-masters");
+    let topology = tmp.path().join("two.toml");
     let group = |name: &str| {
         format!("[[node]]\nname = \"{name}\"\ngroup = \"{name}\"\n[[node]]\nname = \"{name}1\"\nfollows = \"{name}\"\n")
     };
-    let way = |from: &str, to: &str| format!("[[subscription]]\nfrom = \"{from}\"\nto = \"{to}\"\n");
-    std::fs::write(&topology, group("a") + &group("b") + &way("a", "b") + &way("b", "a")).unwrap();
+    let subscription = |from: &str, to: &str| format!("[[subscription]]\nfrom = \"{from}\"\nto = \"{to}\"\n");
+    std::fs::write(&topology, group("a") + &group("b") + &subscription("a", "b") + &subscription("b", "a")).unwrap();
     eject(&dir, "replab/postgres:17", &["--topology", topology.to_str().unwrap()]);
     let cluster = Cluster(&dir);
     assert!(cluster.compose(&["up", "-d"]).0);

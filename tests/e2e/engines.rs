@@ -24,11 +24,11 @@ fn output_text(output: &Output) -> String {
 #[track_caller]
 fn assert_played(engine: &str, lessons: &str) {
     let Some(output) = play(engine, lessons) else { return };
-    let said = output_text(&output);
+    let printed = output_text(&output);
     for lesson in lessons.split(' ') {
-        assert!(said.contains(&format!("lesson {lesson} ended with 0")), "{said}");
+        assert!(printed.contains(&format!("lesson {lesson} ended with 0")), "{printed}");
     }
-    assert!(said.contains("left: 0 containers"), "{said}");
+    assert!(printed.contains("left: 0 containers"), "{printed}");
 }
 
 /// A held container receives all its input, although the engine discards unforwarded data when the connection closes.
@@ -55,23 +55,23 @@ kill -9 %1; wait
 "$0" clean >&2
 echo "left: $(docker ps -aq | wc -l) containers after a kill"
 for _ in $(seq 100); do pgrep -x ssh >/dev/null || break; sleep 0.1; done
-echo "left: $(pgrep -xc ssh) ssh, $(find "${{TMPDIR:-/tmp}}" -maxdepth 1 -name 'replab-ssh.*' | wc -l) folders"
+echo "left: $(pgrep -xc ssh) ssh, $(find "${{TMPDIR:-/tmp}}" -maxdepth 1 -name 'replab-ssh.*' | wc -l) directories"
 for host in stranger nobody; do
     DOCKER_HOST=ssh://root@$host "$0" play 01 --headless --runtime docker
 done"#
     );
     let Some(output) = run("docker-28-ssh", &script) else { return };
-    let said = output_text(&output);
+    let printed = output_text(&output);
     for part in [
-        "a container beside the nodes carries the links between them, because replab reaches the engine over the network",
+        "a sidecar container relays the links between the nodes, because replab reaches the engine over the network",
         "lesson 07 ended with 0",
         "running: 4, published: 0",
         "left: 0 containers after a kill",
-        "left: 0 ssh, 0 folders",
+        "left: 0 ssh, 0 directories",
         "Host key verification failed.; log in once by hand",
         "Permission denied",
     ] {
-        assert!(said.contains(part), "no {part} in {said}");
+        assert!(printed.contains(part), "no {part} in {printed}");
     }
 }
 
@@ -88,7 +88,7 @@ while pgrep -x ssh >/dev/null; do sleep 0.1; done"#;
     terminal.until_text("● live");
     for (command, seen) in [
         ("freeze s1", "s1 is frozen"),
-        ("thaw s1", "s1 goes on where it was"),
+        ("thaw s1", "s1 is thawed and running again"),
         ("cut p s2", "the link between p and s2 is cut"),
         ("heal", "every link works again"),
         ("kill p", "p is killed"),
@@ -113,14 +113,14 @@ fn an_engine_by_tcp_plays_the_old_primarys_return() {
          DOCKER_TLS_VERIFY= \"$0\" play 01 --headless --runtime docker"
     );
     let Some(output) = run("docker-28-tls", &script) else { return };
-    let said = output_text(&output);
+    let printed = output_text(&output);
     for part in [
         "lesson 22 ended with 0",
         "left: 0 containers",
         "check that the certificates in DOCKER_CERT_PATH",
         "if it needs certificates",
     ] {
-        assert!(said.contains(part), "no {part} in {said}");
+        assert!(printed.contains(part), "no {part} in {printed}");
     }
 }
 
@@ -131,18 +131,18 @@ fn an_engine_by_tcp_plays_the_old_primarys_return() {
 fn rootless_podman_5_reports_its_limits() {
     let script = format!("LESSONS='01 22 10'\n{PLAY}\n\"$0\" doctor | grep freeze");
     let Some(output) = run("podman-5-rootless", &script) else { return };
-    let said = output_text(&output);
-    assert!(said.contains("lesson 01 ended with 0") && said.contains("lesson 22 ended with 0"), "{said}");
-    assert!(said.contains("left: 0 containers"), "{said}");
+    let printed = output_text(&output);
+    assert!(printed.contains("lesson 01 ended with 0") && printed.contains("lesson 22 ended with 0"), "{printed}");
+    assert!(printed.contains("left: 0 containers"), "{printed}");
     // With cgroup v2, rootless containers can be frozen.
     if Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
-        assert!(said.contains("lesson 10 ended with 0"), "{said}");
+        assert!(printed.contains("lesson 10 ended with 0"), "{printed}");
     } else {
-        assert!(said.contains("lesson 10 ended with 4"), "{said}");
+        assert!(printed.contains("lesson 10 ended with 4"), "{printed}");
         let sentence = "this engine can't freeze containers: ";
-        let (played, doctor) = said.split_once("left: 0 containers").unwrap_or_default();
+        let (played, doctor) = printed.split_once("left: 0 containers").unwrap_or_default();
         let (_, refused) = played.split_once("lesson 01 ended").unwrap_or_default();
-        assert!(refused.contains(sentence) && doctor.contains(sentence), "the lesson and doctor say so: {said}");
+        assert!(refused.contains(sentence) && doctor.contains(sentence), "the lesson and doctor say so: {printed}");
     }
 }
 
@@ -152,12 +152,12 @@ fn rootless_podman_5_reports_its_limits() {
 fn compose_2_runs_ejected_cluster() {
     let script = r#"set -e
 compose=$(find "$REPLAB_ENGINES/sid/usr" -path '*cli-plugins/docker-compose')
-# The engine has another root: a folder that both see by one name.
+# The engine has another root: a directory that both see by one name.
 mount --bind "$REPLAB_ENGINES/sid/home" /home
-folder=$(mktemp -d /home/XXXXXX)
-trap 'cd "$folder"/*/ && "$compose" --progress quiet down -v; rm -rf "$folder"' EXIT
-"$0" eject "$folder/replab-ejected" --image replab/postgres:18 --sync 'first 1 (s1, s2)'
-cd "$folder/replab-ejected"
+directory=$(mktemp -d /home/XXXXXX)
+trap 'cd "$directory"/*/ && "$compose" --progress quiet down -v; rm -rf "$directory"' EXIT
+"$0" eject "$directory/replab-ejected" --image replab/postgres:18 --sync 'first 1 (s1, s2)'
+cd "$directory/replab-ejected"
 "$compose" version --short
 "$compose" --progress plain up -d
 states="SELECT string_agg(application_name || ' ' || sync_state, ', ' ORDER BY application_name) FROM pg_stat_replication"
@@ -171,18 +171,18 @@ echo "seen: $seen"
 "$compose" --progress plain down -v
 echo "left: $(docker ps -aq | wc -l) containers""#;
     let Some(output) = run("docker-28", script) else { return };
-    let said = output_text(&output);
-    assert!(said.contains("seen: s1 sync, s2 potential") && said.contains("left: 0 containers"), "{said}");
-    assert!(said.lines().any(|line| line.starts_with("2.")), "the second Compose: {said}");
+    let printed = output_text(&output);
+    assert!(printed.contains("seen: s1 sync, s2 potential") && printed.contains("left: 0 containers"), "{printed}");
+    assert!(printed.lines().any(|line| line.starts_with("2.")), "the second Compose: {printed}");
 }
 
 /// Waits for a message in the lab's output: a connection dropped by a firewall is retried up to 32 s later.
-const WAIT: &str = r#"said() {
+const WAIT: &str = r#"wait_for() {
     for _ in $(seq 800); do
         grep -q "$1" "$log" && return
         sleep 0.1
     done
-    echo "never said: $1"
+    echo "never logged: $1"
 }
 log=$(mktemp)
 trap 'cat "$log"; rm -f "$log"' EXIT
@@ -196,30 +196,30 @@ fn late_firewall_is_reported() {
     let script = format!(
         r#"{WAIT}
 "$0" up --headless --runtime docker --image replab/postgres:18 >"$log" 2>&1 &
-said 'nodes are up'
+wait_for 'nodes are up'
 iptables -w 10 -I INPUT -i br-+ -p tcp --syn -j DROP
 "$0" do 'refuse s1 -> p'
-said 'refuse'
+wait_for 'refuse'
 "$0" do 'heal'
-said 'no connection of s1 has reached this host'
+wait_for 'no connection of s1 has reached this host'
 "$0" do 'kill s2' && "$0" do 'start s2'
-said 'no connection of s2 has reached this host'
+wait_for 'no connection of s2 has reached this host'
 iptables -w 10 -D INPUT -i br-+ -p tcp --syn -j DROP
-said 'connections of s1 reach this host again'
-said 'connections of s2 reach this host again'
+wait_for 'connections of s1 reach this host again'
+wait_for 'connections of s2 reach this host again'
 kill %1
 wait %1
 echo "ended with $?""#
     );
     let Some(output) = run("docker-28", &script) else { return };
-    let said = output_text(&output);
-    assert!(!said.contains("never said") && said.contains("ended with 143"), "{said}");
+    let printed = output_text(&output);
+    assert!(!printed.contains("never logged") && printed.contains("ended with 143"), "{printed}");
     for standby in ["s1", "s2"] {
         let text =
             format!("no connection of {standby} has reached this host, though nothing is wrong with its link to p");
-        assert_eq!(said.matches(&text).count(), 1, "{said}");
+        assert_eq!(printed.matches(&text).count(), 1, "{printed}");
     }
-    assert!(said.contains("(sudo iptables -I INPUT -i br-+ -p tcp -j ACCEPT)"), "with what mends it: {said}");
+    assert!(printed.contains("(sudo iptables -I INPUT -i br-+ -p tcp -j ACCEPT)"), "the fix is missing: {printed}");
 }
 
 /// Here several log lines share a timestamp, and refusals are worded differently. Then a firewall drops traffic from containers to this host.
@@ -233,17 +233,17 @@ fn podman_5_plays_lessons_with_and_without_a_firewall() {
 iptables -w 10 -I INPUT -i podman+ -p tcp --syn -j DROP
 LESSONS='07'
 {PLAY}
-"$0" doctor --relays here | grep -A 1 -E ' (ports|links) '"#
+"$0" doctor --relays host | grep -A 1 -E ' (ports|links) '"#
     );
     let Some(output) = run("podman-5", &script) else { return };
-    let said = output_text(&output);
-    let (before, after) = said.split_once("lesson 22 ended with 0").expect(&said);
-    let beside = "a container beside the nodes carries the links between them";
-    assert!(!before.contains(beside) && after.contains(beside), "{said}");
-    assert!(after.contains("lesson 07 ended with 0") && after.contains("a firewall drops it"), "{said}");
-    assert_eq!(after.matches("left: 0 containers").count(), 2, "{said}");
-    assert!(after.contains("ok   ports") && after.contains("no   links"), "{said}");
-    assert!(after.contains("sudo iptables -I INPUT -i podman+"), "{said}");
+    let printed = output_text(&output);
+    let (before, after) = printed.split_once("lesson 22 ended with 0").expect(&printed);
+    let sidecar = "a sidecar container relays the links between the nodes";
+    assert!(!before.contains(sidecar) && after.contains(sidecar), "{printed}");
+    assert!(after.contains("lesson 07 ended with 0") && after.contains("a firewall drops it"), "{printed}");
+    assert_eq!(after.matches("left: 0 containers").count(), 2, "{printed}");
+    assert!(after.contains("ok   ports") && after.contains("no   links"), "{printed}");
+    assert!(after.contains("sudo iptables -I INPUT -i podman+"), "{printed}");
 }
 
 /// The template of the first lab is found by the second, and goes with all the rest: there an image takes no labels from a configuration.
@@ -257,8 +257,8 @@ fn podman_4_reuses_its_template() {
          \"$0\" clean --all\necho \"cleaned with $?\"\ndocker images --format '{{{{.Repository}}}}' | grep -c replab/template"
     );
     let Some(output) = run("podman-4", &script) else { return };
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert_eq!(said.matches("lesson 01 ended with 0").count(), 2, "{said}");
-    assert!(said.contains("left: 0 containers\n1\n"), "one template: {said}");
-    assert!(said.contains("cleaned with 0") && said.ends_with("\n0\n"), "no template is left: {said}");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(printed.matches("lesson 01 ended with 0").count(), 2, "{printed}");
+    assert!(printed.contains("left: 0 containers\n1\n"), "one template: {printed}");
+    assert!(printed.contains("cleaned with 0") && printed.ends_with("\n0\n"), "no template is left: {printed}");
 }

@@ -93,7 +93,7 @@ fn legacy_animation_has_the_same_frames() {
     let recording =
         |version| stdout_of_success(&replab(&["export", "01", "--cast", "-", "--cast-version", version], dir.path()));
     let (two, three) = (recording("2"), recording("3"));
-    assert!(!three.contains("then:"), "a film says nothing of the keys of a replay");
+    assert!(!three.contains("past state:"), "an animation shows no replay key hints");
     let events = |recording: &str| -> Vec<(f64, String, String)> {
         recording.lines().skip(1).map(|line| serde_json::from_str(line).unwrap()).collect()
     };
@@ -117,9 +117,9 @@ fn page_export_errors_give_the_reason() {
     write("other.replab", b"no recording");
     for (words, code, part) in [
         (&["export", "nosuch.replab", "--page"][..], 2, "can't read nosuch.replab"),
-        (&["export", "other.replab", "--page"], 2, "it is not a recording"),
+        (&["export", "other.replab", "--page"], 2, "it is not a replab recording"),
         (&["export", LESSON, "--page", "."], 4, "can't write ."),
-        (&["export", "cut.replab", "--page"], 1, "what comes before is exported"),
+        (&["export", "cut.replab", "--page"], 1, "exporting the part before it"),
     ] {
         let out = replab(words, dir.path());
         assert!(out.status.code() == Some(code) && text(&out.stderr).contains(part), "{words:?}: {out:?}");
@@ -137,10 +137,10 @@ fn screenshot_positions_every_character() {
     for node in document.descendants().filter(|n| n.has_tag_name("text")) {
         let number = |text: &str| text.parse::<f64>().unwrap();
         let row = (number(node.attribute("y").unwrap()) / 18.0) as usize;
-        let places = node.attribute("x").unwrap().split(' ').map(|x| (number(x) / 8.4).round() as usize);
+        let columns = node.attribute("x").unwrap().split(' ').map(|x| (number(x) / 8.4).round() as usize);
         let characters: Vec<char> = node.text().unwrap().chars().collect();
-        assert_eq!(places.clone().count(), characters.len());
-        places.zip(characters).for_each(|(column, c)| grid[row][column] = c);
+        assert_eq!(columns.clone().count(), characters.len());
+        columns.zip(characters).for_each(|(column, c)| grid[row][column] = c);
     }
     let lines: Vec<String> = grid.iter().map(|row| row.iter().collect::<String>().trim_end().to_owned()).collect();
     assert_eq!(lines, rows(&screen(Stamp(12_500_000), false)));
@@ -161,8 +161,8 @@ fn default_output_is_next_to_the_recording_and_never_overwritten() {
     assert!(names.iter().all(|n| n.is_file()));
     let again = replab(&words, dir.path());
     assert_eq!(again.status.code(), Some(2));
-    assert!(text(&again.stderr).contains("mine-1s.svg is there already"), "{again:?}");
-    // For one that is shipped, beside where one is.
+    assert!(text(&again.stderr).contains("mine-1s.svg already exists"), "{again:?}");
+    // A built-in recording is exported to the current directory.
     stdout_of_success(&replab(&["export", LESSON, "--svg", "1m3s"], dir.path()));
     assert!(dir.path().join("07-async-failover-loses-63s.svg").is_file());
 }
@@ -204,9 +204,9 @@ async fn manual_session_replays_and_leaks_no_password() {
     pages.push(stream);
     for secret in [passwords.control, passwords.writer, passwords.lesson, passwords.replication, key.secret] {
         assert_eq!(secret.reveal().len(), 24);
-        assert!(pages.iter().all(|page| !page.contains(secret.reveal())), "a password is told");
+        assert!(pages.iter().all(|page| !page.contains(secret.reveal())), "a password leaked");
     }
-    assert!(pages.iter().all(|page| !page.contains("SCRAM-SHA-256$")), "a verifier is told");
+    assert!(pages.iter().all(|page| !page.contains("SCRAM-SHA-256$")), "a verifier leaked");
 
     let env = TestEnv::prepared(Backend::Process);
     let scenario = dir.path().join("hand.toml");

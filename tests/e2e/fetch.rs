@@ -44,7 +44,7 @@ esac
 
 const SHORT: &str = "title = \"T\"\nsummary = \"S\"\n[[step]]\nwait = \"acked >= 20\"\nwithin = \"30s\"\n";
 
-/// A house with micromamba and a lesson, if this machine can hide its own programs; a failure on CI.
+/// A test environment with micromamba and a lesson, if this machine can hide its own programs; a failure on CI.
 fn bare_env() -> Option<TestEnv> {
     bare_env_with("micromamba", CLIENT)
 }
@@ -55,7 +55,9 @@ fn bare_env_with(client: &str, script: &str) -> Option<TestEnv> {
     let may_mount = Command::new("unshare").args(["--mount", "true"]).status().is_ok_and(|status| status.success());
     assert!(may_mount || std::env::var("CI").as_deref() != Ok("true"), "nothing can be mounted on CI");
     if !may_mount || !Path::new("/usr/lib/postgresql").is_dir() {
-        eprintln!("SKIPPED: this machine's PostgreSQL can't be hidden (that needs root, and Debian's folders)");
+        eprintln!(
+            "SKIPPED: this machine's PostgreSQL can't be hidden (that needs root, and Debian's directory layout)"
+        );
         return None;
     }
     let env = TestEnv::prepared(Backend::Process);
@@ -98,7 +100,7 @@ fn output_text(output: &Output) -> String {
     [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes).into_owned()).concat()
 }
 
-/// What lies in the directory of fetched programs, beside its lock.
+/// The number of fetched installations.
 fn fetched(env: &TestEnv) -> usize {
     let inside = fs::read_dir(env.path().join("cache/replab/programs")).into_iter().flatten().flatten();
     inside.filter(|entry| entry.path().is_dir()).count()
@@ -147,7 +149,7 @@ fn failed_fetch_is_reported_and_leaves_nothing() {
         assert!(broken.contains(part), "no {part} in {broken}");
     }
     let old = up("old", &[]);
-    assert!(old.contains("fetched what doesn't do") && old.contains("too old"), "{old}");
+    assert!(old.contains("fetched an unusable installation") && old.contains("too old"), "{old}");
     let forbidden = up("", &["--no-fetch"]);
     assert!(forbidden.contains("apt-get install postgresql") && !forbidden.contains("fetches"), "{forbidden}");
     assert_eq!(
@@ -203,7 +205,7 @@ fn homebrew_installs_only_after_a_yes() {
     let words = ["play", &lesson, "--headless"];
     let refused = replab(&env, "", &words).env("NO_APT", "1").output().unwrap();
     assert!(
-        output_text(&refused).contains("nobody agreed to install it; brew install postgresql@18"),
+        output_text(&refused).contains("installation was not confirmed; brew install postgresql@18"),
         "{}",
         output_text(&refused)
     );
@@ -233,8 +235,8 @@ fn an_ordinary_user_plays(path: &str, client: &str) {
     for (verb, is_first) in
         [(&exam[..], true), (&["play", "01", "--headless"], false), (&["play", "07", "--headless"], false)]
     {
-        let nobody = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups"];
-        let words = [&nobody[..], &[program.to_str().unwrap()], verb].concat();
+        let unprivileged = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups"];
+        let words = [&unprivileged[..], &[program.to_str().unwrap()], verb].concat();
         let words = bare(env.path(), &words);
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).env("PATH", path).env("HOME", &home).current_dir("/");
@@ -242,9 +244,9 @@ fn an_ordinary_user_plays(path: &str, client: &str) {
             command.env_remove(name);
         }
         let played = command.stdin(Stdio::null()).output().unwrap();
-        let said = output_text(&played);
-        assert!(played.status.success(), "{said}");
-        assert_eq!(said.contains(&format!("{client} fetches it into")), is_first, "{said}");
+        let printed = output_text(&played);
+        assert!(played.status.success(), "{printed}");
+        assert_eq!(printed.contains(&format!("{client} fetches it into")), is_first, "{printed}");
     }
     assert!(fs::read_to_string(junit).unwrap().contains(r#"tests="1" failures="0" errors="0" skipped="0""#));
 }

@@ -21,9 +21,10 @@ fn until_read(terminal: &Terminal, text: &str) {
 #[test]
 fn conflict_shows_both_values_and_is_resolved_on_both() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
-    let mut terminal = Terminal::start(&env, &["up", "--masters", "2", "--followers", "1"], (160, 45));
+    let mut terminal = Terminal::start(&env, &["up", "--masters", "2", "--standbys-each", "1"], (160, 45));
     terminal.until_text("● live");
-    terminal.until("both ways", |screen| (screen.matches("  flows  ").count() >= 2).then_some(()));
+    until_read(&terminal, "a → b streaming");
+    until_read(&terminal, "b → a streaming");
     terminal.command("conflict update-update a b");
     until_read(&terminal, "a and b have diverged: 1 row differs");
     until_read(

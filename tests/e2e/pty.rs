@@ -65,7 +65,7 @@ fn engine_disconnect_and_reconnect_are_shown() {
     proxy.cut();
     let cut = Instant::now();
     terminal.until_text("What you see may be old");
-    assert!(cut.elapsed() < Duration::from_secs(2), "told after {:?}", cut.elapsed());
+    assert!(cut.elapsed() < Duration::from_secs(2), "reported after {:?}", cut.elapsed());
     terminal.until_text("▲ stale");
     proxy.open(true);
     terminal.until_no("What you see may be old");
@@ -121,7 +121,7 @@ fn exercise_sandbox(backend: Backend, size: (u16, u16)) {
     terminal.keys("\r");
     terminal.until_text("p is down");
     // From the key to the screen as the user sees it; 250 ms is the goal (tests/postgres/lab.rs holds it to that). This program isn't
-    // optimized, and other labs live beside it.
+    // optimized, and other labs run concurrently.
     let shown = asked.elapsed();
     println!("a kill was on the screen after {} ms", shown.as_millis());
     assert!(shown < Duration::from_secs(3), "a kill was on the screen only after {shown:?}");
@@ -231,7 +231,7 @@ fn sizes_windows_and_wrong_keys() {
     terminal.resize(80, 24);
     // Redrawn, so the resize was processed: crossterm may keep a key that comes at the same moment until the next key.
     terminal
-        .until("the window at its new size", |s| s.lines().nth(22)?.starts_with("┗━ Tab keys or words").then_some(()));
+        .until("the window at its new size", |s| s.lines().nth(22)?.starts_with("┗━ Tab keys or terms").then_some(()));
     terminal.until_text("make this standby");
     terminal.keys("\x1b");
     terminal.until_text("In words");

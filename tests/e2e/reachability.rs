@@ -117,10 +117,7 @@ fn engine_in_another_network_is_reached_by_sidecar() {
     assert_eq!(report["runtime"], "docker");
     assert_left_nothing(&env, pid);
     let (_, (_, out, err), _) = run(in_own_netns(&env, &["doctor"]));
-    assert!(
-        out.contains("ok   links            links can be cut: a container beside the nodes carries them"),
-        "{out}{err}"
-    );
+    assert!(out.contains("ok   links            links can be cut: a sidecar container carries them"), "{out}{err}");
 }
 
 /// The same in a real container, which has this program, this machine's libraries and the engine's socket.
@@ -146,7 +143,7 @@ fn a_container_with_the_engines_socket_has_a_lab() {
         docker
     });
     assert_eq!(code, Some(0), "{out}{err}");
-    assert!(out.contains("a container beside the nodes carries the links between them"), "{out}");
+    assert!(out.contains("a sidecar container relays the links between the nodes"), "{out}");
 }
 
 /// With host relays, unreachable engine ports are detected and reported at once, and `auto` falls back to processes.
@@ -157,15 +154,12 @@ fn engine_in_another_network_is_detected_at_once() {
     if !can_unshare_network() {
         return;
     }
-    let words = ["up", "--headless", "--relays", "here", "--runtime", "docker", "--image", "replab/postgres:18"];
+    let words = ["up", "--headless", "--relays", "host", "--runtime", "docker", "--image", "replab/postgres:18"];
     let text = [(); 3].map(|()| {
         let (pid, (code, out, err), took) = run(in_own_netns(&env, &words));
         assert_eq!(code, Some(4), "{out}{err}");
-        assert!(
-            err.contains("their ports are not at 127.0.0.1 here") && err.contains("leave out --relays here"),
-            "{err}"
-        );
-        println!("told after {took:?}");
+        assert!(err.contains("their ports are not at 127.0.0.1 here") && err.contains("omit --relays host"), "{err}");
+        println!("reported after {took:?}");
         assert_left_nothing(&env, pid);
         took
     });
@@ -175,7 +169,7 @@ fn engine_in_another_network_is_detected_at_once() {
         return;
     }
     let (pid, (code, out, err), _) =
-        run(in_own_netns(&env, &["play", &lesson(&env, ""), "--json", "--relays", "here"]));
+        run(in_own_netns(&env, &["play", &lesson(&env, ""), "--json", "--relays", "host"]));
     assert_eq!(code, Some(0), "{out}{err}");
     assert!(err.contains("their ports are not at 127.0.0.1 here") && err.contains("using the programs in"), "{err}");
     let report: serde_json::Value = serde_json::from_str(&out).expect("JSON alone");
@@ -213,13 +207,13 @@ fn firewall_is_detected_before_a_lesson_that_cuts() {
         return;
     }
     let cuts = lesson(&env, "[[step]]\ndo = \"cut p s1\"\n");
-    let (code, out, err) = firewalled(&env, &[&["play", &cuts, "--json", "--relays", "here"][..], &IN_DOCKER].concat());
+    let (code, out, err) = firewalled(&env, &[&["play", &cuts, "--json", "--relays", "host"][..], &IN_DOCKER].concat());
     assert_eq!(code, Some(4), "{out}{err}");
     for part in ["no connection of a container reaches this host", "sudo iptables -I INPUT", "--runtime process"] {
         assert!(err.contains(part), "no {part} in {err}");
     }
     if Backend::Process.is_available() {
-        let (code, out, err) = firewalled(&env, &["play", &cuts, "--json", "--relays", "here"]);
+        let (code, out, err) = firewalled(&env, &["play", &cuts, "--json", "--relays", "host"]);
         assert_eq!(code, Some(0), "{out}{err}");
         assert!(err.contains("a firewall drops it") && err.contains("using the programs in"), "{err}");
         let report: serde_json::Value = serde_json::from_str(&out).expect("JSON alone");
@@ -257,7 +251,7 @@ fn interrupted_doctor_leaves_nothing() {
         let (mut seen, end) = (Vec::new(), Instant::now() + Duration::from_mins(1));
         while seen.is_empty() {
             let lives = running.child().try_wait().unwrap().is_none();
-            assert!(lives && Instant::now() < end, "doctor made nothing");
+            assert!(lives && Instant::now() < end, "doctor created nothing");
             seen = block_on(created_by(pid));
         }
         kill_process(Pid::from_child(running.child()), signal).unwrap();
@@ -280,7 +274,7 @@ fn aborted_first_start_does_not_block_the_next() {
         let mut running = Running::start(env.replab(&["up", "--headless"]).env("XDG_CACHE_HOME", &cache));
         let (pid, end) = (running.pid(), Instant::now() + Duration::from_mins(1));
         while block_on(created_by(pid)).is_empty() {
-            assert!(Instant::now() < end, "no template is made");
+            assert!(Instant::now() < end, "no template was created");
         }
         kill_process(Pid::from_child(running.child()), signal).unwrap();
         let (ended, out, err) = running.wait();
@@ -305,7 +299,7 @@ fn a_lesson_that_cuts_is_played_behind_a_firewall() {
     let (code, out, err) = firewalled(&env, &[&["play", "22", "--headless"][..], &IN_DOCKER].concat());
     assert_eq!(code, Some(0), "{out}{err}");
     assert!(
-        out.contains("a container beside the nodes carries the links between them, because no connection of s"),
+        out.contains("a sidecar container relays the links between the nodes, because no connection of s"),
         "the firewall was there: {out}"
     );
 }
@@ -319,7 +313,7 @@ fn a_lesson_without_cuts_is_played_behind_a_firewall() {
         return;
     }
     let (code, out, err) =
-        firewalled(&env, &[&["play", "01", "--headless", "--relays", "here"][..], &IN_DOCKER].concat());
+        firewalled(&env, &[&["play", "01", "--headless", "--relays", "host"][..], &IN_DOCKER].concat());
     assert_eq!(code, Some(0), "{out}{err}");
     assert!(out.contains("links between nodes are direct and can't be faulted"), "the firewall was there: {out}");
 }
@@ -380,8 +374,8 @@ async fn of_engine(lab: &str) -> (BTreeSet<u16>, Option<IpAddr>) {
 /// No listening socket of a lab, including relays and client endpoints, is reachable from another machine.
 fn assert_local_listeners(backend: Backend) {
     let Some(env) = TestEnv::on(backend) else { return };
-    let beside = BackgroundLab::start(&env, &[]);
-    let lab = beside.lab.clone();
+    let background = BackgroundLab::start(&env, &[]);
+    let lab = background.lab.clone();
     let slow = Command::new(env!("CARGO_BIN_EXE_replab")).envs(env.env()).args(["do", "slow client p 1ms"]).output();
     assert!(slow.unwrap().status.success());
     let (published, gateway) = match backend {
@@ -389,7 +383,7 @@ fn assert_local_listeners(backend: Backend) {
         Backend::Docker(_) => block_on(of_engine(&lab)),
     };
     let mut pids = servers_of(&lab);
-    pids.insert(beside.pid().to_string());
+    pids.insert(background.pid().to_string());
     let ours = sockets_of(&pids);
     let mut seen = Vec::new();
     for (address, port, inode) in listening() {
@@ -401,7 +395,7 @@ fn assert_local_listeners(backend: Backend) {
     // Three servers; a relay of each standby and one of the clients.
     println!("{seen:?}");
     assert!(seen.len() >= 6, "only {seen:?}");
-    drop(beside);
+    drop(background);
     env.assert_gone(&[lab].into());
 }
 

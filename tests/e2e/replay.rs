@@ -37,17 +37,17 @@ fn a_live_lab_is_rewound_and_resumed() {
     terminal.keys("t");
     terminal.until("the past", |s| (clock(s, "◀ the past")? <= up + 5).then_some(()));
     terminal.keys("?");
-    terminal.until_text("Moving in time");
+    terminal.until_text("Time travel");
     terminal.until_text("five seconds back");
     terminal.keys("\x1b");
-    terminal.until_no("Moving in time");
+    terminal.until_no("Time travel");
     terminal.until("an older LSN", |s| (highest_lsn(s)? < now).then_some(()));
     terminal.keys("f");
     terminal.until_text("this is the past");
     terminal.keys("\x1b[D");
     let there = terminal.until("five seconds earlier", |s| clock(s, "◀ the past").filter(|at| *at <= up + 2));
     terminal.keys(" ");
-    terminal.until("time that goes on", |s| (clock(s, "▶ replay")? > there).then_some(()));
+    terminal.until("the clock to advance", |s| (clock(s, "▶ replay")? > there).then_some(()));
     terminal.keys("t");
     terminal.until("now", |s| (clock(s, "● live")? >= up + 7 && highest_lsn(s)? > now).then_some(()));
     let labs = env.labs_of(terminal.pid());
@@ -65,7 +65,7 @@ fn replay(env: &TestEnv, words: &[&str]) -> Output {
     command.envs(env.env()).output().unwrap()
 }
 
-/// Without a terminal and without arguments the first lesson plays. Its recording tells the same where nothing is installed.
+/// Without a terminal and without arguments the first lesson plays. Its recording prints the same where nothing is installed.
 #[test]
 fn lesson_01_autoplays_and_replays_without_a_runtime() {
     let Some(env) = TestEnv::on(Backend::Process) else { return };
@@ -227,7 +227,7 @@ fn unreadable_recording_is_named_in_the_list() {
 #[test]
 fn replay_errors_are_reported() {
     let Some(env) = TestEnv::on(Backend::Process) else { return };
-    for (file, part) in [("/nowhere/x.replab", "can't read"), ("/etc/passwd", "not a recording")] {
+    for (file, part) in [("/nowhere/x.replab", "can't read"), ("/etc/passwd", "not a replab recording")] {
         let out = replay(&env, &[file]);
         let printed = String::from_utf8_lossy(&out.stderr);
         assert!(out.status.code() == Some(2) && printed.contains(part), "{printed}");

@@ -124,7 +124,7 @@ fn aborted_run_is_reported_as_aborted() {
     let error = document.descendants().find(|n| n.has_tag_name("error")).unwrap();
     assert_eq!((attribute(error, "message"), attribute(error, "type")), ("p is another cluster now", "run"));
     for form in [ReportFormat::Markdown, ReportFormat::Html] {
-        assert!(text(form, &model).contains("the run broke off: p is another cluster now"), "{form:?}");
+        assert!(text(form, &model).contains("the run was aborted: p is another cluster now"), "{form:?}");
     }
 }
 
@@ -253,18 +253,21 @@ const FULL_REPORT: &str = r#"{
 #[test]
 fn verdict_states_the_outcome_of_guarantees() {
     let lossy = crate::support::models::promoted();
-    let mut well = lossy.clone();
-    well.groups[0].verification = Some(Verification {
+    let mut healthy = lossy.clone();
+    healthy.groups[0].verification = Some(Verification {
         evaluated: true,
         primary: Some(crate::support::models::name("s1")),
         ..Verification::default()
     });
     let mut unread = lossy.clone();
     unread.groups[0].verification = None;
+    let loss_first = "7 acknowledged writes are not on s1; p could not be read and may still hold them; \
+                      8 writes have an unknown outcome, 2 of them are there. \
+                      No guarantee was broken: no rule guaranteed the missing writes";
     for (model, class, words) in [
-        (&lossy, "verdict warn", "No promise was broken: no rule promised to keep the missing writes"),
-        (&well, "verdict good", "No promise was broken"),
-        (&unread, "verdict warn", "Not known whether a promise was broken: the nodes were not read"),
+        (&lossy, "verdict warn", loss_first),
+        (&healthy, "verdict good", "No guarantee was broken"),
+        (&unread, "verdict warn", "Unknown whether writes are lost: the nodes were not read"),
     ] {
         let page = text(ReportFormat::Html, model);
         assert!(page.contains(&format!("<p class=\"{class}\">{words}</p>")), "{words}\n{page}");
@@ -294,7 +297,7 @@ fn json_format_keeps_every_field() {
     assert_eq!(serde_json::to_value(&read).unwrap(), text);
     let page = include_str!("../../docs/report-format.md");
     for field in fields(&text) {
-        assert!(page.contains(&format!("`{field}`")), "docs/report-format.md doesn't tell of {field}");
+        assert!(page.contains(&format!("`{field}`")), "docs/report-format.md doesn't document {field}");
     }
 }
 
@@ -380,5 +383,9 @@ fn replay_writes_every_format() {
     assert!(!junit.contains("<failure"), "{junit}");
     let html = read("out.html");
     assert_eq!(parsed(&html).descendants().filter(|n| n.has_tag_name("figure")).count(), 3);
-    assert!(html.contains("No promise was broken") && read("out.md").contains("**No promise was broken"), "{html}");
+    assert!(json.verdict == "sound" && json.writes.lost > 0, "{json:?}");
+    let verdict = ". No guarantee was broken: ";
+    assert!(html.contains(verdict), "{html}");
+    let markdown = read("out.md");
+    assert!(markdown.lines().any(|line| line.contains("**") && line.contains(verdict)), "{markdown}");
 }

@@ -9,7 +9,7 @@ use replab::scenario::{self, Edition};
 use crate::support::env::Backend;
 use crate::support::lessons;
 
-/// Plays one lesson and returns its report; panics with what the program said when it doesn't go as the lesson says.
+/// Plays one lesson and returns its report; panics with the program's output if an expectation fails.
 fn play(lesson: &str, backend: Backend) -> Report {
     let dir = tempfile::tempdir().unwrap();
     let (file, recording) = (dir.path().join("report.json"), dir.path().join("lesson.replab"));

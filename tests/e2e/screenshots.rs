@@ -75,7 +75,9 @@ fn pictures_of_the_main_screens() {
     drop(lesson);
 
     let mut mesh = start(&["up", "--masters", "3"]);
-    mesh.until_text("flows");
+    mesh.until("a streaming subscription", |s| {
+        s.split("a → b").skip(1).any(|rest| rest.trim_start().starts_with("streaming")).then_some(())
+    });
     mesh.command("conflict update-update a b");
     mesh.until_text("diverged");
     save(&mesh, "screen-primaries");

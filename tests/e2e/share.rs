@@ -10,7 +10,7 @@ use crate::support::terminal::{DEADLINE, Terminal};
 
 pub const LESSON: &str = r#"
 title = "Shared"
-summary = "For a room."
+summary = "For a class."
 [cluster]
 standbys = 1
 [[step]]
@@ -40,7 +40,7 @@ standbys = 1
 task = "Set a rule."
 goal = ["rule != off"]
 [[step]]
-way = 1
+solution = 1
 do = "sync first 1 (s1)"
 "#;
 
@@ -117,7 +117,7 @@ fn output(env: &TestEnv, words: &[&str]) -> String {
 fn viewers_get_no_presenter_data() {
     let Some(env) = TestEnv::on(Backend::Process) else { return };
     let mut projector = Terminal::start(&env, &["play", &lesson(&env, "shared", LESSON)], (100, 30));
-    projector.until_text("Space  goes on");
+    projector.until_text("Space  continues");
     assert!(output(&env, &["share"]).contains("not shared"));
     assert!(output(&env, &["share", "127.0.0.1:0"]).contains("listening on 127.0.0.1:"));
     let shared = Shared::on(&mut projector);
@@ -166,7 +166,7 @@ fn viewers_get_no_presenter_data() {
 fn pair_reports_being_stuck_and_then_its_solution() {
     let (Some(env), Some(theirs)) = (TestEnv::on(Backend::Process), TestEnv::on(Backend::Process)) else { return };
     let mut projector = Terminal::start(&env, &["play", &lesson(&env, "shared", LESSON)], (100, 30));
-    projector.until_text("Space  goes on");
+    projector.until_text("Space  continues");
     projector.keys("U");
     projector.until_text(": share ");
     projector.keys("\x15");
@@ -176,7 +176,10 @@ fn pair_reports_being_stuck_and_then_its_solution() {
     let Shared { at, word } = Shared::on(&mut projector);
     let notes = Terminal::start(&env, &["notes"], (100, 30));
     let exercise = lesson(&theirs, "rule", EXERCISE);
-    assert!(output(&theirs, &["play", &exercise, "--join", &format!("{at}/wrong")]).contains("must end with the word"));
+    assert!(
+        output(&theirs, &["play", &exercise, "--join", &format!("{at}/wrong")])
+            .contains("must end with the access code")
+    );
 
     let mut pair = Terminal::start(&theirs, &["play", &exercise, "--join", &format!("{at}/{word}")], (80, 24));
     pair.until_text("pair 1");

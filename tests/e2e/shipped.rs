@@ -26,11 +26,11 @@ fn shipped_recordings_are_listed_and_printed_without_a_runtime() {
     );
     let shown = replab(&env, &["replay", "07", "--headless"]);
     let text = output_text(&shown);
-    assert!(shown.status.success() && text.contains(" 0 did not\nNo promise was broken"), "{text}");
+    assert!(shown.status.success() && text.contains(" 0 failed\nNo guarantee was broken"), "{text}");
     let first = replab(&env, &["replay"]);
     let text = output_text(&first);
     assert!(
-        first.status.success() && text.contains("nothing is recorded here yet: this is the shipped recording of 01"),
+        first.status.success() && text.contains("no recordings of your own yet: showing the built-in recording of 01"),
         "{text}"
     );
     let unknown = replab(&env, &["replay", "02"]);
@@ -54,15 +54,15 @@ fn shipped_recording_is_interactive_without_a_runtime() {
     let mut terminal = Terminal::start_in(&env, &NOWHERE, &["replay", "07"], (120, 40));
     terminal.until_text("▶ replay");
     // Past the first mark, which is the chapter: marks within one second look the same here.
-    terminal.until("time that goes on", |s| (clock(s)? >= 4).then_some(()));
+    terminal.until("the clock to advance", |s| (clock(s)? >= 4).then_some(()));
     terminal.keys(" ");
     terminal.until_text("■ replay");
     // An action later, and an event later.
     let before = terminal.until("a clock", clock);
     terminal.keys("]");
-    let action = terminal.until("the next act", |s| clock(s).filter(|at| *at > before));
+    let action = terminal.until("the next action", |s| clock(s).filter(|at| *at > before));
     terminal.keys("[");
-    terminal.until("the act before", |s| clock(s).filter(|at| *at < action));
+    terminal.until("the previous action", |s| clock(s).filter(|at| *at < action));
     terminal.keys(".");
     terminal.keys("\x1b[H");
     terminal.until("the beginning", |s| clock(s).filter(|at| *at == 0));
@@ -95,7 +95,7 @@ fn shipped_recording_is_interactive_without_a_runtime() {
 fn shipped_recordings_are_offered_when_none_are_saved() {
     let env = TestEnv::prepared(Backend::Process);
     let mut terminal = Terminal::start_in(&env, &NOWHERE, &["replay"], (100, 30));
-    terminal.until_text("these come with replab");
+    terminal.until_text("these are built in");
     terminal.until_text("Split brain");
     terminal.keys("\x1b[B\r");
     terminal.until_text("▶ replay");

@@ -14,7 +14,7 @@
 set -euo pipefail
 
 keep=${REPLAB_ENGINES:-${XDG_CACHE_HOME:-$HOME/.cache}/replab-engines}
-# Each run on this machine has a folder here, whoever keeps its packages where, and holds the lock in it while it lives.
+# Each run has a directory here, wherever its packages are cached, and holds the lock in it until it exits.
 runs=/run/replab-engines
 self=$(readlink -f "$0")
 # Seconds that apt has for a suite's lists, and for its packages.
@@ -36,7 +36,7 @@ require() {
         sh -c 'mount -t tmpfs tmpfs /tmp && ip link add up0 type veth peer name up1' >/dev/null 2>&1 ||
         die 'it needs namespaces, mounts and links of its own (unshare), which root has not got here'
     [ -n "$(hierarchies)" ] || die 'it needs control groups, and none are mounted'
-    # On the second kind alone the engine's groups have to be handed down otherwise, which nobody has tried yet.
+    # With cgroup v2 alone, the engine's cgroups need delegation, which is untested.
     [ ! -e /sys/fs/cgroup/cgroup.controllers ] || die 'it needs control groups of the first kind'
     for where in $(hierarchies); do
         { mkdir "$where/$try" && rmdir "$where/$try"; } 2>/dev/null || die "it needs control groups: none can be made in $where"
@@ -64,7 +64,7 @@ mirror() {
 # apt-get of another system within this many seconds.
 apt_within() {
     local status=0 fetch
-    # Beside this shell, which so hears at once that it shall end and takes it along; and without the lock, which nothing else may hold.
+    # In the background, so that this shell handles a signal at once and terminates it; and without inheriting the lock.
     timeout --kill-after 5 "$2" env "APT_CONFIG=$1/apt/apt.conf" apt-get -qq "${@:3}" </dev/null >"$1/apt/log" 2>&1 7>&- &
     fetch=$!
     trap "kill $fetch 2>/dev/null || :; wait $fetch || :; exit 143" INT TERM HUP
@@ -199,10 +199,10 @@ drop_groups() {
 }
 
 # A folder for this run, in $work, whose lock is held by descriptor 9. A folder whose lock is free is left of a run that was killed.
-open_folder() {
+open_run_dir() {
     local left
     mkdir -p "$runs"
-    # Nobody else makes or sweeps one meanwhile.
+    # No other run may create or remove one meanwhile.
     exec 6>"$runs/lock"
     flock 6
     for left in "$runs"/*/; do
@@ -217,8 +217,8 @@ open_folder() {
     exec 6>&-
 }
 
-# Ends the run, however often it is told to.
-close_folder() {
+# Ends the run, ignoring further signals.
+close_run_dir() {
     trap '' INT TERM HUP
     [ -z "${child-}" ] || kill -KILL "$child" 2>/dev/null || :
     drop_groups "$(group_of "$work")"
@@ -243,8 +243,8 @@ run() {
     # One run of an engine at a time for who keeps its data here: they are one run's.
     exec 8>"$keep/$engine.lock"
     flock 8
-    open_folder "$engine"
-    trap close_folder EXIT
+    open_run_dir "$engine"
+    trap close_run_dir EXIT
     trap 'exit 143' INT TERM HUP
     (enter_groups "$(group_of "$work")" && exec setpriv --pdeathsig KILL unshare --mount --net --pid --cgroup --fork --kill-child \
         --mount-proc --propagation private bash "$self" inside "$engine" "$keep/$suite" "$work" "${images[*]-}" "$@") 8>&- 9>&- <&0 &
@@ -259,7 +259,7 @@ inside() {
     local engine=$1 root=$2 work=$3 images=$4 status=0 command=$1
     shift 4
     ip link set lo up
-    # A way out for engines that want one; it leads nowhere.
+    # A dummy default route, for engines that need one.
     ip link add up0 type veth peer name up1
     ip address add 10.213.0.1/24 dev up0
     ip link set up0 up
@@ -342,7 +342,7 @@ sign() {
     mv "$keys/$1.signed" "$keys/$1.pem"
 }
 
-# Sid goes on to the next version one day.
+# Sid will eventually move to the next version.
 is_what_it_is_called() {
     local found
     case $1 in docker-28*) ;; *) return 0 ;; esac
@@ -408,7 +408,7 @@ engine() {
     # The caller's folder isn't there in the engine's root.
     unset TMPDIR
     mount --bind "$data" "$root/data"
-    # The folder of packages is one for several engines that may run at once: what one of them is told is in its run alone.
+    # Concurrent engines share the package directory, so each one's configuration stays in its own run.
     mount -t tmpfs tmpfs "$root/etc/docker"
     echo '{}' >"$root/etc/docker/daemon.json"
     [ "$engine" != docker-28-containerd ] || echo '{"features":{"containerd-snapshotter":true}}' >"$root/etc/docker/daemon.json"

@@ -1,11 +1,11 @@
-//! Which items a change touches, by the files that differ from an earlier commit.
+//! Selects the items affected by the files that differ from an earlier commit.
 
 use std::path::Path;
 use std::process::Command;
 
 use crate::items::Item;
 
-/// Path prefixes, and parts of the names of items that a change there may break. `cargo test` sees what isn't named here.
+/// Path prefixes, and parts of the names of items that a change there may break. Other paths are covered by `cargo test` only.
 const TOUCHES: &[(&str, &[&str])] = &[
     ("src/runtime/docker", &["test/docker_runtime::", "engine/docker-28/", "engine/podman-5/07", "test/e2e::engines"]),
     ("src/runtime/process", &["lesson/processes/", "::as_processes", "test/e2e::fetch"]),
@@ -42,7 +42,7 @@ const TOUCHES: &[(&str, &[&str])] = &[
     ("tests/postgres/oracle", &["oracle/", "test/mismatches::"]),
 ];
 
-/// The commit that stood a day ago, or the first one.
+/// HEAD as of a day ago, or the first commit.
 fn a_day_ago() -> Result<String, String> {
     let before = git(&["rev-list", "-1", "--before=1 day ago", "HEAD"])?;
     if before.is_empty() { git(&["rev-list", "--max-parents=0", "HEAD"]) } else { Ok(before) }
@@ -70,14 +70,14 @@ fn touched(file: &str) -> Vec<String> {
     if file.starts_with("scenarios/") {
         return vec![format!("/{stem}")];
     }
-    // A file of tests: its own ones.
-    let room = path.parent().and_then(|dir| match dir.to_str()? {
+    // A test file selects its own tests.
+    let own_tests = path.parent().and_then(|dir| match dir.to_str()? {
         "tests/postgres" => Some(format!("test/{stem}::")),
         "tests/e2e" => Some(format!("test/e2e::{stem}::")),
         _ => None,
     });
-    let rows = TOUCHES.iter().filter(|(begin, _)| file.starts_with(begin));
-    rows.flat_map(|(_, parts)| parts.iter().map(|part| (*part).to_owned())).chain(room).collect()
+    let rows = TOUCHES.iter().filter(|(prefix, _)| file.starts_with(prefix));
+    rows.flat_map(|(_, parts)| parts.iter().map(|part| (*part).to_owned())).chain(own_tests).collect()
 }
 
 /// The items affected by these files, interleaved so that an interrupted run has covered some of each. Lessons come first, because their own

@@ -25,7 +25,7 @@ const BACKENDS: [Backend; 4] = [Backend::Process, Backend::Docker(17), Backend::
 const SEEDS: std::ops::RangeInclusive<u32> = 1..=3;
 /// A test that `cargo test` leaves out takes some minutes at most. Its program may have to be compiled first.
 const TEST_LIMIT: Duration = Duration::from_mins(15);
-/// Tests that go by PostgreSQL's version. The others run on 18 alone, and so do exercises, whose numbers begin with these.
+/// Tests that depend on the PostgreSQL version. The others run only on 18, and so do exercises, whose numbers begin with these.
 const BY_VERSION: [&str; 5] =
     ["facts::", "failover::failover_by_hand_and_by_itself", "settings::", "shortfall::each_setting", "slots::"];
 const EXERCISES: [char; 2] = ['4', '5'];
@@ -50,22 +50,22 @@ enum ItemKind {
     /// A lesson, played with this solution.
     Lesson(&'static str, u32),
     Chaos(u32),
-    /// The same between two primaries that get each other's writes.
+    /// Chaos with two primaries that replicate to each other.
     Masters(u32),
     /// A test of tests/postgres that `cargo test` leaves out.
     Test(String),
     /// A lesson on another container engine.
     OtherEngine(&'static str, &'static str),
-    /// What the screen says during chaos of this seed, against the servers.
-    Net(u32),
+    /// Compares the screen with the servers during chaos with this seed.
+    Oracle(u32),
     /// A lesson about links, or a chaos seed, with sidecar relays.
     Sidecar(&'static str),
-    ChaosAside(u32),
+    SidecarChaos(u32),
 }
 
 /// Lessons that cut, slow or throttle links.
 const LINKS: [&str; 9] = ["07", "10", "11", "21", "22", "23", "24", "26", "34"];
-const SIDECAR_ARGS: [&str; 2] = ["--relays", "beside"];
+const SIDECAR_ARGS: [&str; 2] = ["--relays", "sidecar"];
 
 /// Lessons played on other engines: one for each engine feature that a lab needs.
 const OTHER_ENGINES: [(&str, &[&str]); 7] = [
@@ -82,7 +82,7 @@ const NO_FREEZER: &str = "can't freeze containers";
 
 /// The test program with real servers, built as this one is.
 ///
-/// `cargo test` tells this program about its package in the environment. Build scripts (that of `ring`) read the same variables, and cargo would
+/// `cargo test` passes package metadata in environment variables. Build scripts (that of `ring`) read the same variables, and cargo would
 /// compile them and all that depends on them again.
 fn cargo_test() -> Command {
     let mut cargo = Command::new(env!("CARGO"));
@@ -91,7 +91,7 @@ fn cargo_test() -> Command {
             cargo.env_remove(name);
         }
     }
-    cargo.args(["test", "--quiet", "--locked", "--test", "real"]).current_dir(env!("CARGO_MANIFEST_DIR"));
+    cargo.args(["test", "--quiet", "--locked", "--test", "postgres"]).current_dir(env!("CARGO_MANIFEST_DIR"));
     if !cfg!(debug_assertions) {
         cargo.arg("--release");
     }
@@ -99,21 +99,21 @@ fn cargo_test() -> Command {
     cargo
 }
 
-/// The tests that `cargo test` leaves out, by the test program's own word.
+/// The `#[ignore]` tests, as the test binary lists them. The ignore reason is not parsed.
 fn long_tests() -> Vec<String> {
     let listed = cargo_test().args(["--list", "--ignored"]).stderr(Stdio::inherit()).output().expect("cargo runs");
     assert!(listed.status.success(), "the tests can't be built");
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
     let tests = listed.lines().filter_map(|line| line.strip_suffix(": test"));
-    let is_meant = |test: &&str| {
+    let is_selected = |test: &&str| {
         let is_of = |families: &[&str]| families.iter().any(|family| test.starts_with(family));
         let is_usual = !test.ends_with("in_docker_17") && !test.ends_with("in_docker_19");
         !is_of(&MANUAL_ONLY) && (is_usual || is_of(&BY_VERSION))
     };
-    tests.filter(is_meant).map(str::to_owned).collect()
+    tests.filter(is_selected).map(str::to_owned).collect()
 }
 
-/// All, the quick ones first.
+/// All items, the quick ones first.
 pub fn all() -> Vec<Item> {
     let mut items = Vec::new();
     for backend in page::BACKENDS {
@@ -135,12 +135,12 @@ pub fn all() -> Vec<Item> {
         for lesson in SHIPPED.iter().map(|(lesson, _)| *lesson).filter(plays) {
             // Solutions differ only in their actions, which don't depend on the version or engine.
             let first = if lessons::runs_as_processes(lesson) { Backend::Process } else { Backend::Docker(18) };
-            let ways =
+            let solutions =
                 scenario::load(lesson).map_or(1, |lesson| if backend == first { lesson.solutions.max(1) } else { 1 });
-            for way in 1..=ways {
-                let more = if way > 1 { format!("/{way}") } else { String::new() };
+            for solution in 1..=solutions {
+                let more = if solution > 1 { format!("/{solution}") } else { String::new() };
                 let name = format!("lesson/{}/{lesson}{more}", backend_name(backend));
-                items.push(Item { name, backend, what: ItemKind::Lesson(lesson, way) });
+                items.push(Item { name, backend, what: ItemKind::Lesson(lesson, solution) });
             }
         }
     }
@@ -150,7 +150,7 @@ pub fn all() -> Vec<Item> {
     let named = |number: &str| SHIPPED.iter().map(|(name, _)| *name).find(|name| name.starts_with(number)).unwrap();
     let backend = Backend::Docker(18);
     let lessons = LINKS.map(|number| (named(number).to_owned(), ItemKind::Sidecar(named(number))));
-    let chaos = SEEDS.map(|seed| (format!("chaos/{seed:02}"), ItemKind::ChaosAside(seed)));
+    let chaos = SEEDS.map(|seed| (format!("chaos/{seed:02}"), ItemKind::SidecarChaos(seed)));
     items.extend(lessons.into_iter().chain(chaos).map(|(name, what)| Item {
         name: format!("relays/{name}"),
         backend,
@@ -180,7 +180,7 @@ pub fn all() -> Vec<Item> {
             items.push(Item {
                 name: format!("oracle/{}/{seed:02}", backend_name(backend)),
                 backend,
-                what: ItemKind::Net(seed),
+                what: ItemKind::Oracle(seed),
             });
         }
     }
@@ -190,20 +190,20 @@ pub fn all() -> Vec<Item> {
 impl Item {
     /// Runs it; an error says in a line why it failed.
     pub fn run(&self, state: &State) -> Result<(), String> {
-        let there = catch_unwind(|| self.backend.is_available()).unwrap_or(false);
-        if !there {
-            return Err(format!("{} can't be had on this machine", backend_name(self.backend)));
+        let available = catch_unwind(|| self.backend.is_available()).unwrap_or(false);
+        if !available {
+            return Err(format!("{} is not available on this machine", backend_name(self.backend)));
         }
         match self.what {
             ItemKind::Row(fault) => self.row(fault, state),
-            ItemKind::Lesson(lesson, way) => self.lesson(lesson, way, state),
+            ItemKind::Lesson(lesson, solution) => self.lesson(lesson, solution, state),
             ItemKind::Test(ref test) => self.test(test, state),
             ItemKind::OtherEngine(engine, lesson) => self.on_other_engine(engine, lesson, state),
-            ItemKind::Net(seed) => self.oracle(seed),
+            ItemKind::Oracle(seed) => self.oracle(seed),
             ItemKind::Sidecar(lesson) => {
                 self.program(&[&["play", lesson, "--headless"][..], &SIDECAR_ARGS].concat(), state)
             }
-            ItemKind::ChaosAside(seed) => self
+            ItemKind::SidecarChaos(seed) => self
                 .program(&[&["chaos", "--seed", &seed.to_string(), "--for", "1m"][..], &SIDECAR_ARGS].concat(), state),
             ItemKind::Masters(seed) => {
                 self.program(&["chaos", "--masters", "2", "--seed", &seed.to_string(), "--for", "1m"], state).map(drop)
@@ -223,10 +223,10 @@ impl Item {
                 Ok(Some(cell)) => {
                     state.save_cell(&cell);
                     if cell.recovery_ms > RECOVERY_LIMIT_MS {
-                        slow.push(format!("{}: mended only after {} ms", mode.name, cell.recovery_ms));
+                        slow.push(format!("{}: recovered only after {} ms", mode.name, cell.recovery_ms));
                     }
                 }
-                Ok(None) => return Err(format!("{}: this ground is not there", mode.name)),
+                Ok(None) => return Err(format!("{}: the backend is not available", mode.name)),
                 Err(why) => return Err(format!("{}: {why}", mode.name)),
             }
         }
@@ -243,13 +243,13 @@ impl Item {
         let mut command = engines::on_engine(engine, &env, r#"exec "$0" "$@""#, &words);
         let status = self.run_to_completion(&mut command, OTHER_ENGINE_LIMIT, state)?;
         let log = state.log(&self.name);
-        let said = std::fs::read_to_string(&log).map_err(|e| e.to_string())?;
-        if let Some(why) = engines::skip_reason(status, &said) {
+        let output = std::fs::read_to_string(&log).map_err(|e| e.to_string())?;
+        if let Some(why) = engines::skip_reason(status, &output) {
             return Err(why);
         }
         match status.code() {
             Some(0) => self.check_report(&file).map(drop),
-            Some(4) if engine == "podman-5-rootless" && said.contains(NO_FREEZER) && freezes(lesson)? => Ok(()),
+            Some(4) if engine == "podman-5-rootless" && output.contains(NO_FREEZER) && freezes(lesson)? => Ok(()),
             _ => Err(format!("{status}; {}", log.display())),
         }
     }
@@ -258,22 +258,32 @@ impl Item {
         match in_process(crate::oracle::play::play(self.backend, seed.into(), ORACLE_ROUNDS))? {
             Some(tally) if tally.findings.is_empty() => Ok(()),
             Some(tally) => Err(tally.findings.join("; ")),
-            None => Err("this ground is not there".to_owned()),
+            None => Err("the backend is not available".to_owned()),
         }
     }
 
     fn lesson(&self, lesson: &str, solution: u32, state: &State) -> Result<(), String> {
         let file = self.report(state)?;
         let recording = file.with_extension("replab");
-        let [into, recording_bytes] = [&file, &recording].map(|path| path.to_string_lossy().into_owned());
-        let way = solution.to_string();
-        let words = ["play", lesson, "--way", &way, "--headless", "--report", &into, "--record", &recording_bytes];
+        let [report_path, recording_path] = [&file, &recording].map(|path| path.to_string_lossy().into_owned());
+        let number = solution.to_string();
+        let words = [
+            "play",
+            lesson,
+            "--solution",
+            &number,
+            "--headless",
+            "--report",
+            &report_path,
+            "--record",
+            &recording_path,
+        ];
         self.program(&words, state)?;
         let report = self.check_report(&file)?;
         let replayed =
             catch_unwind(|| lessons::replays_to(&recording, &report)).map_err(|panic| panic_message(panic.as_ref()));
         if replayed.is_ok()
-            && way == "1"
+            && solution == 1
             && self.backend == Backend::Docker(18)
             && std::env::var_os("REPLAB_BLESS").is_some()
         {
@@ -285,7 +295,7 @@ impl Item {
         replayed
     }
 
-    /// Where the item's lesson puts its report; none of an earlier play is there.
+    /// The path for the lesson's report. A stale report is removed.
     fn report(&self, state: &State) -> Result<PathBuf, String> {
         // The same item may be played by two processes at once.
         let file = state.log(&self.name).with_extension(format!("{}.json", std::process::id()));

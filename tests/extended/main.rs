@@ -23,50 +23,50 @@ use state::{ItemResult, State};
 const USAGE: &str = "\
 cargo test --release --test extended -- [--changed[=COMMIT]] [--minutes N] [--list] [--again] [FILTER ...]
   FILTER             only items whose name contains one of these
-  --changed[=COMMIT] only what the files touch that differ from this commit; without one, from what stood a day ago
-  --minutes N        begin nothing more after so long, and name what is left
-  --list             say which items there are and how they ended, and run nothing
-  --again            run what has passed, too";
+  --changed[=COMMIT] only items affected by changes since this commit (default: HEAD as of a day ago)
+  --minutes N        start no item after N minutes, and list the remaining ones
+  --list             list the items and their results without running them
+  --again            also run items that have passed";
 
 #[derive(Default)]
 struct Args {
     list: bool,
     again: bool,
-    /// The commit, where one is named.
+    /// `--changed`, with its commit if one is given.
     changed: Option<Option<String>>,
     limit: Option<Duration>,
     filters: Vec<String>,
 }
 
 fn parse_args() -> Result<Args, String> {
-    let mut wish = Args::default();
+    let mut args = Args::default();
     let mut words = std::env::args().skip(1);
     while let Some(word) = words.next() {
         match word.as_str() {
-            "--list" => wish.list = true,
-            "--again" => wish.again = true,
-            "--changed" => wish.changed = Some(None),
+            "--list" => args.list = true,
+            "--again" => args.again = true,
+            "--changed" => args.changed = Some(None),
             "--minutes" => {
-                let minutes = words.next().and_then(|n| n.parse().ok()).ok_or("--minutes wants a whole number")?;
-                wish.limit = Some(Duration::from_mins(minutes));
+                let minutes = words.next().and_then(|n| n.parse().ok()).ok_or("--minutes needs a whole number")?;
+                args.limit = Some(Duration::from_mins(minutes));
             }
             _ => match word.strip_prefix("--changed=") {
-                Some(commit) => wish.changed = Some(Some(commit.to_owned())),
-                None if word.starts_with('-') => return Err(format!("what is {word}?\n{USAGE}")),
-                None => wish.filters.push(word),
+                Some(commit) => args.changed = Some(Some(commit.to_owned())),
+                None if word.starts_with('-') => return Err(format!("unknown option {word}\n{USAGE}")),
+                None => args.filters.push(word),
             },
         }
     }
-    Ok(wish)
+    Ok(args)
 }
 
-/// The items that are meant.
+/// The items that the arguments select.
 fn select<'a>(all: &'a [Item], args: &Args) -> Result<Vec<&'a Item>, String> {
     let is_named =
         |item: &&Item| args.filters.is_empty() || args.filters.iter().any(|f| item.name.contains(f.as_str()));
     let named: Vec<&Item> = all.iter().filter(is_named).collect();
     if named.is_empty() {
-        return Err("no item is called so; --list shows all".to_owned());
+        return Err("no item matches; --list shows all".to_owned());
     }
     match &args.changed {
         Some(since) => Ok(changed::select(&named, &changed::files(since.as_deref())?)),
@@ -75,15 +75,15 @@ fn select<'a>(all: &'a [Item], args: &Args) -> Result<Vec<&'a Item>, String> {
 }
 
 fn main() -> ExitCode {
-    let wish = match parse_args() {
-        Ok(wish) => wish,
+    let args = match parse_args() {
+        Ok(args) => args,
         Err(why) => {
             eprintln!("{why}");
             return ExitCode::from(2);
         }
     };
     let all = items::all();
-    let items = match select(&all, &wish) {
+    let items = match select(&all, &args) {
         Ok(items) => items,
         Err(why) => {
             eprintln!("{why}");
@@ -91,7 +91,7 @@ fn main() -> ExitCode {
         }
     };
     let mut state = State::load();
-    if wish.list {
+    if args.list {
         for item in items {
             println!("{:40} {}", item.name, state.result(&item.name).map_or("not run".to_owned(), ItemResult::summary));
         }
@@ -101,10 +101,10 @@ fn main() -> ExitCode {
     println!("{} items at {}", items.len(), state.commit);
     let (began, mut left) = (Instant::now(), Vec::new());
     for item in &items {
-        if !wish.again && state.result(&item.name).is_some_and(|e| e.error.is_none()) {
+        if !args.again && state.result(&item.name).is_some_and(|e| e.error.is_none()) {
             continue;
         }
-        if wish.limit.is_some_and(|limit| began.elapsed() > limit) {
+        if args.limit.is_some_and(|limit| began.elapsed() > limit) {
             left.push(item.name.as_str());
             continue;
         }
@@ -135,25 +135,25 @@ fn main() -> ExitCode {
 fn counted(names: &[&str]) -> String {
     let mut counts = std::collections::BTreeMap::<String, usize>::new();
     for name in names {
-        let begin: Vec<&str> = name.split('/').take(2).collect();
-        *counts.entry(begin.join("/").split("::").next().unwrap_or_default().to_owned()).or_default() += 1;
+        let prefix: Vec<&str> = name.split('/').take(2).collect();
+        *counts.entry(prefix.join("/").split("::").next().unwrap_or_default().to_owned()).or_default() += 1;
     }
-    counts.iter().map(|(begin, count)| format!("{begin} {count}")).collect::<Vec<_>>().join(", ")
+    counts.iter().map(|(prefix, count)| format!("{prefix} {count}")).collect::<Vec<_>>().join(", ")
 }
 
 /// Runs an item and retries it once on failure, since machine load may be the cause. A pass on retry is reported as flaky.
 fn run(item: &Item, state: &State) -> ItemResult {
     let began = Instant::now();
     let first = item.run(state).err();
-    let (error, unsteady) = match first {
+    let (error, flaky) = match first {
         Some(why) if !stop::requested() => {
-            print!("again, because {why} ... ");
+            print!("retrying after: {why} ... ");
             let _ = std::io::stdout().flush();
             let second = item.run(state).err();
-            let unsteady = second.is_none().then_some(why);
-            (second, unsteady)
+            let flaky = second.is_none().then_some(why);
+            (second, flaky)
         }
         first => (first, None),
     };
-    ItemResult { seconds: began.elapsed().as_secs_f64(), error, flaky: unsteady }
+    ItemResult { seconds: began.elapsed().as_secs_f64(), error, flaky }
 }

@@ -23,9 +23,8 @@ pub struct ItemResult {
     pub seconds: f64,
     /// Why it failed.
     pub error: Option<String>,
-    /// Why it failed at first, where it passed the second time.
-    #[serde(default)]
-    #[serde(rename = "unsteady")]
+    /// The first failure, if the retry passed.
+    #[serde(default, rename = "unsteady")]
     pub flaky: Option<String>,
 }
 
@@ -34,7 +33,7 @@ impl ItemResult {
         match (&self.error, &self.flaky) {
             (Some(why), _) => format!("failed twice, after {:.1} s: {why}", self.seconds),
             (None, Some(why)) => {
-                format!("UNSTEADY: passed at the second try, after {:.1} s; first: {why}", self.seconds)
+                format!("FLAKY: passed on retry, after {:.1} s; first: {why}", self.seconds)
             }
             (None, None) => format!("passed in {:.1} s", self.seconds),
         }
@@ -49,17 +48,17 @@ pub struct State {
 }
 
 impl State {
-    /// Reads what is kept; a commit that was never tested begins with nothing.
+    /// Loads the saved results of the current commit, if any.
     pub fn load() -> Self {
         let commit = commit();
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("full").join(&commit);
-        fs::create_dir_all(&dir).expect("the target folder can be written");
+        fs::create_dir_all(&dir).expect("the target directory can be written");
         let mut state = Self { commit, dir, items: BTreeMap::new() };
         state.read();
         state
     }
 
-    /// What other runs on the same commit have kept counts as well.
+    /// Merges the results of other runs on the same commit.
     fn read(&mut self) {
         let items = fs::read_to_string(self.dir.join(ITEMS)).ok();
         let items: Option<BTreeMap<String, ItemResult>> = items.and_then(|text| serde_json::from_str(&text).ok());
@@ -72,8 +71,8 @@ impl State {
 
     /// Saves immediately, because the run may be interrupted.
     pub fn save(&mut self, item: &str, ended: ItemResult) {
-        let lock = fs::File::create(self.dir.join("lock")).expect("the target folder can be written");
-        lock.lock().expect("the target folder's files can be locked");
+        let lock = fs::File::create(self.dir.join("lock")).expect("the target directory can be written");
+        lock.lock().expect("the target directory's files can be locked");
         self.read();
         self.items.insert(item.to_owned(), ended);
         self.write(ITEMS, &serde_json::to_string_pretty(&self.items).unwrap());
@@ -85,7 +84,7 @@ impl State {
     }
 
     fn write(&self, name: &str, text: &str) {
-        fs::write(self.dir.join(name), text).expect("the target folder can be written");
+        fs::write(self.dir.join(name), text).expect("the target directory can be written");
     }
 
     /// Where the output of an item's program goes.
@@ -93,7 +92,7 @@ impl State {
         self.dir.join(format!("{}.log", item.replace('/', "-")))
     }
 
-    /// Writes the pages; says which and why not.
+    /// Writes the result pages, and returns a status line for each.
     pub fn publish(&self, names: &[&str]) -> Vec<String> {
         let faults = match page::write(&self.cells()) {
             Ok(text) => {

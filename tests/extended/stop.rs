@@ -52,7 +52,7 @@ pub async fn unless_stopped<T>(work: impl Future<Output = T>) -> T {
     }
 }
 
-/// What the labs of this process have left on the engine, should they have been given up while something was being made.
+/// Removes what this process's labs left on the engine if they were dropped while creating a resource.
 pub fn sweep_own() {
     block_on(sweep(&[getpid().as_raw_pid()].into()));
 }

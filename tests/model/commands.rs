@@ -110,13 +110,13 @@ fn every_spelling_round_trips() {
 fn typos_get_helpful_errors() {
     assert_eq!(
         "frezze s1".parse::<Command>().unwrap_err().to_string(),
-        "there is no command `frezze`; did you mean `freeze`?"
+        "unknown command `frezze`; did you mean `freeze`?"
     );
     assert_eq!(
         "kill".parse::<Command>().unwrap_err().to_string(),
-        "usage: kill NODE (SIGKILL everything of a node, as a crash would)"
+        "usage: kill NODE (SIGKILL every process of a node, as a crash would)"
     );
-    assert_eq!("xyzzy".parse::<Command>().unwrap_err().to_string(), "there is no command `xyzzy`");
+    assert_eq!("xyzzy".parse::<Command>().unwrap_err().to_string(), "unknown command `xyzzy`");
     assert_eq!("  ".parse::<Command>(), Err(ParseCommandError::Empty));
     for text in [
         "clients 65",

@@ -20,7 +20,7 @@ fn files() -> Vec<PathBuf> {
         .filter(|p| p.extension().is_some_and(|e| e == "toml"))
         .collect();
     files.sort();
-    assert!(files.len() >= 10, "the planted mistakes were not found");
+    assert!(files.len() >= 10, "the invalid fixtures were not found");
     files
 }
 
@@ -37,7 +37,7 @@ fn diagnostics_match_expected_output() {
     for path in files() {
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
         let reported = diagnostics(&name, &fs::read_to_string(&path).unwrap());
-        assert!(!reported.is_empty(), "{name} has no mistake");
+        assert!(!reported.is_empty(), "{name} has no diagnostic");
         let golden = path.with_extension("txt");
         if bless {
             fs::write(&golden, &reported).unwrap();
@@ -79,9 +79,9 @@ fn mutated_files_never_panic() {
     let (mut good, mut bad) = (0, 0);
     for round in 0..3_000 {
         let text = mutated(&bases, &mut rng);
-        let mistakes = check("damaged", &text).shown;
-        *(if mistakes.is_empty() { &mut good } else { &mut bad }) += 1;
-        for diagnostic in &mistakes {
+        let errors = check("damaged", &text).shown;
+        *(if errors.is_empty() { &mut good } else { &mut bad }) += 1;
+        for diagnostic in &errors {
             let raw = diagnostic.to_string().chars().any(|c| c.is_control() && c != '\n' && c != '\t');
             assert!(!raw, "round {round}: {diagnostic}");
         }
@@ -93,24 +93,24 @@ fn mutated_files_never_panic() {
 #[test]
 fn large_files_get_few_diagnostics() {
     let many = format!("title = \"T\"\nsummary = \"S\"\n{}", "[[step]]\ndo = \"frezze s1\"\n".repeat(2_000));
-    let Diagnostics { shown: mistakes, more } = check("many", &many);
-    assert!(mistakes.len() <= 51 && more > 900, "{} and {more}", mistakes.len());
+    let Diagnostics { shown: errors, more } = check("many", &many);
+    assert!(errors.len() <= 51 && more > 900, "{} and {more}", errors.len());
     let long = format!("title = \"{}", "x".repeat(1 << 20));
-    let mistakes = check("long", &long).shown;
-    assert_eq!(mistakes.len(), 1, "the text that doesn't end: {mistakes:?}");
-    assert!(mistakes.iter().all(|m| m.to_string().len() < 2_000), "a picture of a long line is cut");
+    let errors = check("long", &long).shown;
+    assert_eq!(errors.len(), 1, "an unterminated string: {errors:?}");
+    assert!(errors.iter().all(|m| m.to_string().len() < 2_000), "the excerpt of a long line is truncated");
     // Warnings fill the diagnostic limit here, but an error still rejects the file.
-    let doubts = "[[step]]\nrepeat = 60\ndo = \"set wal_compression word${n}\"\n[[step]]\ndo = \"frezze s1\"\n";
-    let diagnostics = check("doubts", &format!("title = \"T\"\nsummary = \"S\"\n{doubts}"));
+    let warnings = "[[step]]\nrepeat = 60\ndo = \"set wal_compression word${n}\"\n[[step]]\ndo = \"frezze s1\"\n";
+    let diagnostics = check("doubts", &format!("title = \"T\"\nsummary = \"S\"\n{warnings}"));
     assert_eq!((diagnostics.shown.len(), diagnostics.more), (50, 11));
-    let refused = parse("doubts", &format!("title = \"T\"\nsummary = \"S\"\n{doubts}")).unwrap_err();
+    let refused = parse("doubts", &format!("title = \"T\"\nsummary = \"S\"\n{warnings}")).unwrap_err();
     assert!(refused.to_string().contains("did you mean `freeze`"), "{refused}");
-    let few = doubts.replace("frezze", "freeze");
+    let few = warnings.replace("frezze", "freeze");
     let lesson = parse("few", &format!("title = \"T\"\nsummary = \"S\"\n{few}")).unwrap();
-    assert_eq!(lesson.script.steps.len(), 61, "doubts drop no step");
+    assert_eq!(lesson.script.steps.len(), 61, "warnings drop no step");
     let repeated = "title = \"T\"\nsummary = \"S\"\n[[step]]\nrepeat = 1000\nsay = \"a\"\n[[step]]\nsay = \"b\"\n";
-    let mistakes = check("repeated", repeated).shown;
-    assert!(mistakes.len() == 1 && mistakes[0].message.contains("at most 1000 steps"), "{mistakes:?}");
+    let errors = check("repeated", repeated).shown;
+    assert!(errors.len() == 1 && errors[0].message.contains("at most 1000 steps"), "{errors:?}");
 }
 
 #[test]

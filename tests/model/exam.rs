@@ -138,7 +138,12 @@ fn trial_is_evaluated_from_connection_events() {
         (vec![(100, 0, WireEvent::Withheld(row(7))), (1_200, 1, commit(7))], false, Grade::Failed, "inserted twice"),
         (vec![(100, 0, WireEvent::Withheld(row(7))), (1_200, 1, harmless)], false, Grade::Passed, "sent 1 again"),
         (vec![(100, 0, WireEvent::Unknown(row(7))), (1_200, 1, commit(7))], false, Grade::Passed, "sent 1 again"),
-        (vec![(100, 0, WireEvent::Withheld(row(1))), (1_200, 1, commit(1))], false, Grade::Passed, "look alike"),
+        (
+            vec![(100, 0, WireEvent::Withheld(row(1))), (1_200, 1, commit(1))],
+            false,
+            Grade::Passed,
+            "writes are identical",
+        ),
         (vec![(1_200, 1, commit(2)), (1_200, 1, WireEvent::Read(6))], true, Grade::Failed, "no read"),
         (vec![(1_200, 1, commit(2)), (4_000, 1, WireEvent::Read(5))], true, Grade::Passed, "again"),
     ] {

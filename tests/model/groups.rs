@@ -68,7 +68,7 @@ fn each_group_has_its_own_ledger() {
 }
 
 #[test]
-fn a_command_acts_on_the_group_of_the_node_that_it_names() {
+fn command_applies_to_the_group_of_its_node() {
     let mut lab = two();
     lab.command_ok("kill q");
     lab.state("q", NodeState::Exited(Some(137)));
@@ -82,7 +82,7 @@ fn a_command_acts_on_the_group_of_the_node_that_it_names() {
     assert!(lab.command("cut p t1").is_empty());
     assert_eq!(lab.last_message(), "cut p t1: p and t1 are in different groups, and nothing links them");
     assert!(lab.command("kill x").is_empty());
-    assert_eq!(lab.last_message(), "kill x: there is no node x; there are p, s1, q, t1");
+    assert_eq!(lab.last_message(), "kill x: there is no node x; the nodes are p, s1, q, t1");
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn a_command_without_a_node_says_which_groups_there_are() {
     lab.command("pause by b");
     assert_eq!(groups(&lab).map(|model| model.writer.plan.paused), [false, true]);
     lab.command("sync off in c");
-    assert_eq!(lab.last_message(), "sync off in c: there is no group c; there are a, b");
+    assert_eq!(lab.last_message(), "sync off in c: there is no group c; the groups are a, b");
 }
 
 #[test]

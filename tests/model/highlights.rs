@@ -44,7 +44,7 @@ fn highlight_hides_nothing() {
                 // Of a table that continues, the marked node's row comes first.
                 let lost = lost && !plain.contains("▼ ");
                 assert!(!lost, "{size:?} {spots:?}\n{plain}\n{marked}");
-                // On the smallest screen the lesson has the place of the table.
+                // On the smallest screen the lesson replaces the table.
                 let is_there = spots != ["replication"] || size.0 > 60;
                 let signs = ['║', '▶', '◀'];
                 assert!(!is_there || marked.matches(signs).count() > plain.matches(signs).count(), "{marked}");
@@ -151,10 +151,10 @@ fn large_print_shows_the_essentials() {
     let large = || View { large: true, ..view() };
     let mut model = models::promoted();
     let action = |command: &str| Step::new(command, StepKind::Do(vec![command.parse().unwrap()]));
-    let look = || Step::new("look", StepKind::Highlight("# What became of the writes\n\nLook.".into()));
-    let mut counts = look();
+    let observe = || Step::new("look", StepKind::Highlight("# What became of the writes\n\nLook.".into()));
+    let mut counts = observe();
     counts.show = vec!["waiting".parse().unwrap()];
-    let steps = vec![look(), action("kill p"), counts, action("verify"), look()];
+    let steps = vec![observe(), action("kill p"), counts, action("verify"), observe()];
     let reported = |model: &mut Lab, at: usize| {
         let progress = StepProgress::Reading(model.shared.now);
         model.shared.script =

@@ -63,7 +63,7 @@ impl Lab {
 
     /// The reset that was asked for last is done.
     pub(super) fn complete_reset(&mut self) {
-        let (id, action) = self.actions.pop().expect("a reset under way");
+        let (id, action) = self.actions.pop().expect("a reset in progress");
         assert!(matches!(action, Action::Reset(_)), "{action:?}");
         self.up(id.0);
     }
@@ -105,7 +105,7 @@ impl Lab {
 
     /// Answers the last action, which must be SQL.
     fn answer(&mut self, result: SqlResult) -> Action {
-        let (id, action) = self.actions.pop().expect("an act under way");
+        let (id, action) = self.actions.pop().expect("an action in progress");
         assert!(matches!(action, Action::Sql { .. }), "{action:?}");
         self.done(id, Ok(OpOutput::Sql(result)));
         action
@@ -162,7 +162,7 @@ fn question_waits_and_is_revealed_before_the_next_text() {
     lab.key(Playback::Answer(0));
     assert!(lab.model.first().writer.plan.paused, "what follows is done at once");
     assert_eq!(lab.script().step().unwrap().word(), "reveal");
-    assert_eq!(lab.script().score(), (0, 0), "not told yet");
+    assert_eq!(lab.script().score(), (0, 0), "not revealed yet");
     lab.key(Playback::Next);
     assert_eq!(lab.script().score(), (0, 1));
     assert_eq!(lab.details()[3], "Not quite. The answer is: that");
@@ -311,7 +311,7 @@ fn lesson_stops_when_its_action_fails() {
     assert_eq!(script.chapter_of(script.current_index()), Some((1, "First")));
     assert_eq!(script.tally(), (0, 1), "what failed counts");
     let reported: Vec<String> = lab.model.shared.journal.entries().map(|e| e.text.clone()).collect();
-    assert_eq!(reported.last().unwrap(), "the lesson stops here, at step 3 of 5: what it has left to tell is not so");
+    assert_eq!(reported.last().unwrap(), "the lesson stops here, at step 3 of 5: the remaining texts would be wrong");
     let notes = replab::ui::notes::Notes::of(&lab.model.shared).unwrap();
     assert_eq!((notes.step, notes.state.as_str(), &notes.next, &notes.coming), (2, "stopped: it failed", &None, &None));
     lab.key(Playback::Back);
@@ -337,7 +337,7 @@ fn jump_waits_for_an_unrelated_reset() {
     let (other, _) = lab.actions.pop().unwrap();
     lab.key(Playback::Jump(0));
     lab.wait_ms(100);
-    assert!(lab.actions.is_empty() && !lab.script().is_over(), "neither acts nor gives up");
+    assert!(lab.actions.is_empty() && !lab.script().is_over(), "neither runs an action nor gives up");
     lab.up(other.0);
     lab.wait_ms(100);
     let (id, action) = lab.actions.pop().expect("its own reset");
@@ -372,7 +372,7 @@ fn late_last_answer_does_not_hide_earlier_ones() {
     assert_eq!(lab.actions.len(), 1, "asked once more");
     lab.wait_ms(800);
     assert!(lab.details()[0].starts_with("rows 1, where 2 was expected after 11"), "{:?}", lab.details());
-    assert!(!lab.script().is_over(), "what was only looked at ends nothing");
+    assert!(!lab.script().is_over(), "a failed observation doesn't end the lesson");
     let mut lab = Lab::live(wish, false);
     lab.wait_ms(1_100);
     assert!(lab.details()[0].contains("no answer") && lab.script().is_over(), "{:?}", lab.details());
@@ -387,7 +387,7 @@ fn back_goes_to_chapter_start_then_previous_chapter() {
     lab.key(Playback::Next);
     assert_eq!((lab.script().at, lab.script().previous_chapter()), (3, 1), "further into One");
     lab.key(Playback::Next);
-    assert_eq!((lab.script().at, lab.script().previous_chapter()), (4, 1), "at the beginning of Two");
+    assert_eq!((lab.script().at, lab.script().previous_chapter()), (4, 1), "at the start of Two");
     lab.key(Playback::Next);
     lab.key(Playback::Next);
     assert!(lab.script().is_over() && !lab.script().skipped);

@@ -62,7 +62,7 @@ fn command_waits_for_the_first_sample() {
     let mut lab = Lab::of(Topology::with_primaries(2, 0), None, 0);
     lab.finish_startup();
     assert!(lab.command("diff a b").is_empty());
-    assert!(!lab.logged("does not answer"), "nobody has looked yet");
+    assert!(!lab.logged("does not answer"), "no sample was taken yet");
     sample_all(&mut lab, 100, 0);
     let in_progress: Vec<bool> = lab.model.shared.ops.values().map(|op| op.deferred).collect();
     assert_eq!(in_progress, [false], "it has begun");
@@ -80,7 +80,7 @@ fn lag_and_recovery_are_each_reported_once() {
     assert_eq!(states(&lab), [SubscriptionState::Silent; 2]);
     assert_eq!(lab.log_count("nothing that a writes reaches b any more"), 1);
     sample_all(&mut lab, 100, 0);
-    assert_eq!(lab.last_message(), "b again gets what a writes");
+    assert_eq!(lab.last_message(), "b receives the changes from a again");
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn a_change_that_cannot_be_applied_holds_back_all_later_ones() {
     lab.wait_ms(400);
     assert_eq!(
         lab.last_message(),
-        "a can't apply a change of b: PostgreSQL tries it again and again, and no later change of b reaches a"
+        "a can't apply a change of b: PostgreSQL keeps retrying, and no later change of b reaches a"
     );
     drawn("masters", &lab);
 }
@@ -121,9 +121,9 @@ fn all_groups_are_drawn_with_their_subscriptions() {
 
 /// Each server sends to its neighbour only: three arrows in one direction, and a cut is on its own arrow.
 #[test]
-fn a_ring_looks_like_one() {
+fn ring_is_drawn_as_a_ring() {
     let mut topology = Topology::with_primaries(3, 0);
-    topology.subscriptions.retain(|way| ["a b", "b c", "c a"].contains(&format!("{} {}", way.from, way.to).as_str()));
+    topology.subscriptions.retain(|sub| ["a b", "b c", "c a"].contains(&format!("{} {}", sub.from, sub.to).as_str()));
     let mut lab = Lab::of(topology, None, 0);
     lab.finish_startup();
     sample_all(&mut lab, 100, 0);
@@ -162,7 +162,7 @@ fn arrow_keys_go_from_group_to_group() {
 fn link_between_primaries_can_be_cut_and_healed() {
     let mut lab = masters(2, 1);
     lab.command_ok("cut a b");
-    assert!(lab.logged("the link between a and b is cut, silently: neither side is told"));
+    assert!(lab.logged("the link between a and b is cut, silently: neither side is notified"));
     assert!(lab.model.shared.links.is_cut(&LinkEnd::Node(name("a")), &LinkEnd::Node(name("b"))));
     lab.command_ok("heal b a");
     assert!(lab.model.shared.links.is_healthy());
@@ -214,7 +214,7 @@ fn conflict_outcome_shows_both_values() {
     })));
     assert_eq!(
         lab.last_message(),
-        "replication goes on, and no client was told. a and b have diverged: 1 row differs. Row 1: a has \"red\" from b, b has \"blue\" from a; \
+        "replication continues, and no client got an error. a and b have diverged: 1 row differs. Row 1: a has \"red\" from b, b has \"blue\" from a; \
          neither writer knew the other's value. PostgreSQL counted update_origin_differs on a, update_origin_differs on b"
     );
     lab.command("resolve a b keep a");
@@ -224,7 +224,7 @@ fn conflict_outcome_shows_both_values() {
         identical: 4,
         ..swapped()
     }));
-    assert_eq!(lab.last_message(), "in replab.items, a and b have converged: 4 rows alike");
+    assert_eq!(lab.last_message(), "in replab.items, a and b have converged: 4 rows identical");
 }
 
 #[test]
@@ -235,7 +235,7 @@ fn writer_that_saw_the_other_value_is_not_called_blind() {
     };
     assert_eq!(seen.describe([&name("a"), &name("b")]), "Row 1: a has \"red\" from b, b has \"blue\" from a");
     let in_flight = DiffResult { drained: [false, true], ..swapped() };
-    let text = "nobody can tell yet whether a and b are alike: something of a has not reached b";
+    let text = "it is not known yet whether a and b are identical: some changes from a have not reached b";
     assert_eq!(in_flight.describe([&name("a"), &name("b")]), text);
 }
 
@@ -280,7 +280,7 @@ fn clients_of_a_dead_primary_move_and_return() {
     lab.model.advance_clock(Stamp(lab.model.shared.now.0 + 1_000_000));
     let orders = writer_plans(&lab.msg(Msg::Tick));
     assert_eq!(orders, [(0, 0, Rate::PerSecond(20)), (1, 8, Rate::PerSecond(40))]);
-    assert_eq!(lab.last_message(), "a: no server of this group runs. The writes of 4 clients go to b now");
+    assert_eq!(lab.last_message(), "a: this group has no running server. The writes of 4 clients now go to b");
     assert_eq!(writer_plans(&lab.command("rate 50 by b")), [(1, 8, Rate::PerSecond(70))]);
     // Writer settings for its clients apply wherever they are connected.
     assert!(writer_plans(&lab.command("rate 30 by a")).contains(&(1, 8, Rate::PerSecond(80))));
@@ -290,7 +290,7 @@ fn clients_of_a_dead_primary_move_and_return() {
     lab.state("a", NodeState::Running);
     let orders = writer_plans(&lab.observe("a", Sample { system_identifier: 7, ..sample(Role::Primary, 200) }));
     assert_eq!(orders, [(0, 4, Rate::PerSecond(20)), (1, 4, Rate::PerSecond(50))]);
-    assert_eq!(lab.last_message(), "a: the primary takes the writes of 4 clients again");
+    assert_eq!(lab.last_message(), "a: the primary accepts the writes of 4 clients again");
 }
 
 #[test]
@@ -340,7 +340,7 @@ fn promoted_standby_replaces_its_primary_among_the_groups() {
         assert!(
             lab.model.shared.subscription_status.iter().all(|flow| flow.publisher == new || flow.subscriber == new)
         );
-        assert!(lab.last_message().contains("so the lab made one"), "{}", lab.last_message());
+        assert!(lab.last_message().contains("so the lab created one"), "{}", lab.last_message());
     }
 }
 
@@ -348,7 +348,7 @@ fn promoted_standby_replaces_its_primary_among_the_groups() {
 fn only_failing_changes_are_skipped() {
     let mut lab = masters(2, 0);
     assert!(lab.command("skip a b").is_empty());
-    assert_eq!(lab.last_message(), "skip a b: b applies what a writes: there is nothing to pass over");
+    assert_eq!(lab.last_message(), "skip a b: b applies what a writes: there is nothing to skip");
     let line = |severity: &str, text: &str| LogLine { severity: severity.to_owned(), text: text.to_owned() };
     let context = "processing remote data for replication origin \"pg_a_to_b\" during message type \"INSERT\" for replication target \
                    relation \"replab.items\" in transaction 742, finished at 0/14F3EE8";
@@ -423,8 +423,7 @@ fn groups_can_resolve_conflicts_automatically() {
         survivor: left,
         refused: None,
     })));
-    let text = "replication goes on, and no client was told. Both have \"red\". What a wrote is lost, and its client was told that it is \
-                committed. PostgreSQL before 18 counts no conflicts";
+    let text = "replication continues, and no client got an error. Both have \"red\". What a wrote is lost, and its client saw a successful commit. PostgreSQL before 18 counts no conflicts";
     assert_eq!(lab.last_message(), text);
     lab.command_ok("reset");
     assert_eq!(lab.model.shared.conflict_policy, ConflictPolicy::Off, "new servers have no triggers");
@@ -464,6 +463,6 @@ fn a_learner_goes_to_the_group_first() {
         picture(&model, &View { group, ..view() }, (160, 45))
     };
     let (elsewhere, there) = (asks(0), asks(1));
-    assert!(elsewhere.contains("choose a server of b with the arrow keys, press s and choose it there"), "{elsewhere}");
+    assert!(elsewhere.contains("select a server of b with the arrow keys, press s and choose it there"), "{elsewhere}");
     assert!(there.contains("Your turn  press S, or type :sync"), "{there}");
 }

@@ -86,7 +86,7 @@ fn export(names: impl Iterator<Item = &'static str> + Send) {
     assert!(average <= BYTES, "a page has {average} bytes on average");
 }
 
-/// A shipped recording in which somebody chose other names.
+/// A shipped recording in which the user chose other names.
 fn renamed(lesson: &str, from: &str, to: &str) -> Vec<u8> {
     let (_, recording_bytes) = shipped::named(lesson).unwrap();
     let (mut header, _) = read_header(recording_bytes).unwrap();
@@ -117,6 +117,6 @@ fn user_chosen_names_are_escaped() {
     assert!(end.shared.sql_results.len() > 1, "its SQL was heard");
     assert!(page.contains("CREATE TABLE &lt;/script&gt;&lt;script&gt;alert(1)"), "the statement is there");
     assert!(!page.contains("<script>alert") && !page.contains("<img"));
-    assert_eq!(page.matches("<script").count(), 2, "the film and the player");
+    assert_eq!(page.matches("<script").count(), 2, "the animation and the player");
     assert_eq!(page.matches("</script>").count(), 2);
 }

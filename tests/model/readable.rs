@@ -106,10 +106,7 @@ fn blocked_action_is_not_requested() {
     let script = model.shared.script.as_mut().unwrap();
     (script.progress, script.interfering_command) = (StepProgress::AwaitingLearner(now), Some("freeze s1".to_owned()));
     let reported = words(&picture(&model, &view(), (80, 24)));
-    assert!(
-        reported.contains("Your turn s1 is frozen") && reported.contains("Or Space brings the cluster back"),
-        "{reported}"
-    );
+    assert!(reported.contains("Your turn s1 is frozen") && reported.contains("Or Space resets the lab"), "{reported}");
     assert!(!reported.contains("the lab does it"), "{reported}");
 }
 
@@ -119,12 +116,12 @@ fn a_failure_and_the_verdict_at_every_size() {
     for size in SIZES {
         let label = |what: &str| format!("{what}_{}x{}", size.0, size.1);
         let stopped = picture(&crate::support::models::lesson_stopped(), &view(), size);
-        assert!(words(&stopped).contains("[ begins the chapter anew, X leaves"), "{stopped}");
+        assert!(words(&stopped).contains("[ restarts the chapter, X leaves"), "{stopped}");
         assert_snapshot!(label("stops"), stopped);
         let model = crate::support::models::promoted();
         let drawn = picture(&model, &verdict, size);
         let reported = model.groups[0].verification.as_ref().unwrap().describe_losses();
-        // On a wide screen other panels stand beside the window.
+        // On a wide screen other panels are next to the window.
         let is_whole = size.0 > 80 || words(&drawn).to_lowercase().contains(&reported.to_lowercase());
         assert!(is_whole, "{reported}\n{drawn}");
         assert_snapshot!(label("verdict"), drawn);
@@ -143,7 +140,7 @@ fn a_lesson_at_every_size() {
     }
 }
 
-/// Boxes with links at the usual size too, whatever happens to a link; with more lines they tell more.
+/// Boxes with links at the usual size too, whatever happens to a link; with more lines they show more.
 #[test]
 fn a_small_screen_has_the_drawing() {
     use crate::support::models;
@@ -172,7 +169,7 @@ fn a_small_screen_has_the_drawing() {
     }
 }
 
-/// Where two boxes share a border, the word for a cut stands beside the position, not in its place.
+/// Where two boxes share a border, the word for a cut is next to the position and doesn't replace it.
 #[test]
 fn a_cut_leaves_the_position_on_the_screen() {
     let mut model = crate::support::models::live(2, "");

@@ -36,7 +36,7 @@ fn action_of(effect: &Effect) -> Option<String> {
 /// The current model after a recording's messages, and all the actions it started.
 fn replay(recording: &[u8]) -> (Lab, Vec<String>) {
     let (header, mut from) = read_header(recording).unwrap();
-    assert_eq!(header.replab_recording, FORMAT, "it is of another format: record it anew");
+    assert_eq!(header.replab_recording, FORMAT, "it is of another format: record it again");
     let (mut lab, mut actions) = (Lab::default(), Vec::new());
     while from < recording.len() {
         let part = read_chunk(&recording[from..]).unwrap();
@@ -90,7 +90,8 @@ fn each_lesson_replays_to_the_same_report_and_actions() {
         loop {
             let next = left.lock().unwrap().next();
             let Some(name) = next else { return };
-            let again = format!("record it anew: REPLAB_BLESS=1 cargo test --test extended -- lesson/docker-18/{name}");
+            let again =
+                format!("record it again: REPLAB_BLESS=1 cargo test --test extended -- lesson/docker-18/{name}");
             let recording_bytes = fs::read(dir.join(format!("{name}.replab")));
             let ReplayResult { text, script, today } =
                 play(name, &recording_bytes.unwrap_or_else(|e| panic!("{name}: {e}; {again}")));
@@ -99,7 +100,7 @@ fn each_lesson_replays_to_the_same_report_and_actions() {
                 let actions = steps.iter().filter(|step| !step.is_text()).map(|step| step.kind.clone());
                 actions.collect::<Vec<_>>()
             };
-            assert!(actions(&script.steps) == actions(&today), "the acts of {name} have changed; {again}");
+            assert!(actions(&script.steps) == actions(&today), "the actions of {name} have changed; {again}");
             assert_snapshot!(format!("lesson_{name}"), text);
         }
     };

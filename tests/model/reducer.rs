@@ -61,7 +61,7 @@ fn nothing_is_admitted_before_the_lab_is_up() {
     let mut lab = Lab::open(None);
     assert!(lab.command("kill p").is_empty());
     assert!(lab.last_message().contains("still starting"));
-    lab.done(0, Err("no room on the disk".into()));
+    lab.done(0, Err("the disk is full".into()));
     assert!(matches!(lab.model.shared.stage, LabStage::Failed(_)));
 }
 
@@ -70,7 +70,7 @@ fn rule_without_remaining_standbys_is_reported_as_gone() {
     for (rule, names, text) in [
         ("FIRST 1 (s2)", "", "the rule FIRST 1 (s2) lists no other standby and is gone: commits wait for no standby"),
         ("", "", "there is no synchronous rule"),
-        ("ANY 1 (s1, s2)", "ANY 1 (s1)", "the rule came along: ANY 1 (s1)"),
+        ("ANY 1 (s1, s2)", "ANY 1 (s1)", "the rule was carried over: ANY 1 (s1)"),
     ] {
         let mut lab = Lab::with(None);
         lab.observe("p", primary(rule, &[("s1", "async", 100), ("s2", "sync", 100)], 0));
@@ -148,7 +148,7 @@ fn waiting_commits_name_the_awaited_standbys() {
     assert!(lab.model.first().gives_up_in().is_some_and(|c| c.on.as_str() == "s1" && c.left_ms() > Some(50_000)));
     assert!(lab.model.first().describe_rule().contains("s1 is silent"));
     lab.observe("p", primary(rule, &[("s1", "sync", 100), ("s2", "async", 100)], 0));
-    assert!(lab.logged("no commit waits any more"));
+    assert!(lab.logged("no commit is blocked any more"));
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn the_writer_follows_a_promotion_and_the_rule_does_not() {
     assert!(effects.iter().any(|e| matches!(e, Effect::Writer(plan) if plan.target == Some(name("s1")))));
     assert!(lab.last_message().contains("without a synchronous rule"));
     assert_eq!(lab.model.first().primary, Some(name("s1")));
-    assert!(lab.command("promote s1").is_empty() && lab.last_message().contains("is a primary already"));
+    assert!(lab.command("promote s1").is_empty() && lab.last_message().contains("is already a primary"));
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn commits_left_by_a_promotion_are_not_reported_as_returning() {
     lab.done(1, Ok(OpOutput::Promoted { timeline: 2, fork: None, names: String::new() }));
     lab.observe("s2", primary("", &[], 0));
     assert!(lab.logged("4 commits still wait on p; the writer moved on"));
-    assert!(!lab.logged("no commit waits any more"));
+    assert!(!lab.logged("no commit is blocked any more"));
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn standby_ahead_of_its_new_upstream_is_flagged_once() {
     }
     let summary = lab.model.shared.journal.entries().filter(|e| e.text.starts_with("s1 can't follow s2"));
     assert_eq!(summary.count(), 1);
-    // What its upstream says of it, again and again, is no following, and places in two histories can't be compared.
+    // Repeated reports from its upstream don't mean that it follows, and positions in two histories can't be compared.
     lab.observe("s2", primary("", &[("s1", "async", 60)], 0));
     let status =
         lab.model.first().replication_status().into_iter().find(|status| status.name.as_str() == "s1").unwrap();
@@ -242,7 +242,7 @@ fn failed_start_shows_the_server_log() {
         "{}",
         lab.last_message()
     );
-    assert!(lab.logged("`rejoin s2` mends it") && !lab.logged("was killed"));
+    assert!(lab.logged("`rejoin s2` fixes it") && !lab.logged("was killed"));
     let killed = "server process (PID 7) was terminated by signal 9: Killed";
     let line = LogLine { severity: "LOG".into(), text: killed.into() };
     lab.msg(Msg::Observed(Observation::Node(name("p"), NodeObservation::Log(vec![line]))));

@@ -15,8 +15,8 @@ use replab::model::work::comparison::{ComparisonCase, ComparisonColumn, Comparis
 /// p and s1 are in eu, s2 is in us.
 fn two_regions(round_trip_us: u64) -> Lab {
     let mut topology = Topology::primary_with(2);
-    for (plan, place) in topology.nodes.iter_mut().zip(["eu", "eu", "us"]) {
-        plan.region = Some(name(place));
+    for (plan, region) in topology.nodes.iter_mut().zip(["eu", "eu", "us"]) {
+        plan.region = Some(name(region));
     }
     topology.distances = vec![Distance { between: [name("eu"), name("us")], round_trip_us }];
     let mut lab = Lab::of(topology, None, 0);
@@ -83,12 +83,12 @@ fn three_regions_are_drawn() {
     };
     drawn("regions", &lab);
     lab.command_ok("region cut ap");
-    assert!(lab.logged("ap is cut off from all other places"));
+    assert!(lab.logged("ap is cut off from all other regions"));
     drawn("region_cut", &lab);
     lab.command_ok("region heal ap");
     assert!(lab.model.shared.links.is_healthy());
     lab.command("region cut af");
-    assert_eq!(lab.last_message(), "region cut af: there is no place af; there are ap, eu, us");
+    assert_eq!(lab.last_message(), "region cut af: there is no region af; the regions are ap, eu, us");
 }
 
 #[test]

@@ -108,11 +108,16 @@ fn an_unsafe_election_is_named_where_it_excuses_a_loss() {
     let mut model = crate::support::models::promoted();
     model.groups[0].verification.as_mut().unwrap().unread.clear();
     let drawn = words(&model);
-    assert!(drawn.contains("▲ No promise was broken No rule promised to keep the missing writes."), "{drawn}");
+    assert!(drawn.contains("▲ No guarantee was broken No rule guaranteed the missing writes."), "{drawn}");
     assert!(!drawn.contains("✔ No"), "no green tick beside lost writes: {drawn}");
     model.groups[0].verification.as_mut().unwrap().uncovered = vec!["s2 is ahead of s1".into()];
     let drawn = words(&model);
-    assert!(drawn.contains("▲ No promise was broken None covered that election (s2 is ahead of s1)."), "{drawn}");
+    assert!(
+        drawn.contains(
+            "▲ No guarantee was broken The rule didn't guarantee the missing writes, because s2 is ahead of s1."
+        ),
+        "{drawn}"
+    );
     assert!(!drawn.contains("allowed"), "{drawn}");
 }
 
@@ -169,10 +174,10 @@ fn reads() {
     let mut at_reads = view();
     at_reads.focus_on(Panel::Reads);
     both("reads_beside_a_lesson", &read_from(crate::support::models::lesson()), &at_reads);
-    let mut nobody = read_from(crate::support::models::loaded());
-    nobody.groups[0].readers.targets.nodes.clear();
-    nobody.groups[0].readers.pulse.last_error = Some("s1: no answer to the log-in within 3 s".into());
-    assert!(picture(&nobody, &view(), (160, 45)).contains("from nobody: no server answers"));
+    let mut unserved = read_from(crate::support::models::loaded());
+    unserved.groups[0].readers.targets.nodes.clear();
+    unserved.groups[0].readers.pulse.last_error = Some("s1: no answer to the log-in within 3 s".into());
+    assert!(picture(&unserved, &view(), (160, 45)).contains("(no server answers)"));
 }
 
 #[test]
@@ -215,7 +220,7 @@ fn faults() {
     }
 }
 
-/// A slow link that is cut besides: one word where there is little room, else both.
+/// A slow link that is cut besides: one word where width is short, else both.
 #[test]
 fn other_faults_show_next_to_a_cut_if_they_fit() {
     let mut model = crate::support::models::live(2, "");
@@ -239,7 +244,7 @@ fn fork_is_shown_at_every_size() {
         let drawn = picture(&model, &view(), size);
         let (header, node) = (drawn.contains("tl 1→2 at 0/5A1C3F0"), drawn.contains("fork 0/5A1C3F0"));
         assert_ne!(header, node, "{size:?}\n{drawn}");
-        // Boxes beside each other have no line for it, so it is in the frame.
+        // Adjacent boxes have no line for it, so it is in the frame.
         assert_eq!(header, size.0 > 136 || size.0 < 110, "{size:?}\n{drawn}");
         assert!(drawn.contains(" 3 nodes "), "{size:?}\n{drawn}");
     }
@@ -257,7 +262,7 @@ fn commits_on_an_unresponsive_server_are_unknown() {
     let drawn = text(|_| ());
     assert!(drawn.contains("None: commits don't wait for standbys now.") && drawn.contains(flushes), "{drawn}");
     let drawn = text(|p| p.unreachable = Some((crate::support::models::at(1.0), "timed out".into())));
-    assert!(drawn.contains("p does not answer: whether commits wait there is not known."), "{drawn}");
+    assert!(drawn.contains("p does not answer: unknown whether commits are blocked."), "{drawn}");
     assert!(!drawn.contains("None:") && !drawn.contains(flushes), "{drawn}");
     let drawn = text(|p| p.state = replab::model::nodes::sample::NodeState::Exited(None));
     assert!(
@@ -318,7 +323,7 @@ fn a_lesson() {
     both("lesson_stopped", &stopped, &view());
     for size in [(80, 24), (160, 45)] {
         let drawn = picture(&stopped, &view(), size);
-        for part in ["it is 8 (after 8004 ms)", "[ begins the chapter anew, X leaves"] {
+        for part in ["it is 8 (after 8004 ms)", "[ restarts the chapter, X leaves"] {
             assert!(drawn.contains(part), "{part} is not in\n{drawn}");
         }
     }

@@ -116,7 +116,7 @@ const HARMLESS: [(&str, &str, &str); 4] = [
 /// Anything that reveals a question's answer, on the usual screen and on a large one.
 fn find_spoilers(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
     let sizes = [(80, 24), (160, 45)];
-    // Before anything has been done, a screen can't tell.
+    // Before anything has been done, a screen can't reveal the answer.
     let blank = sizes.map(|size| words(&picture(&texts[0].1, &view(), size)));
     let mut found = Vec::new();
     for (at, lab) in texts {
@@ -142,14 +142,14 @@ fn find_spoilers(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
             let text: Vec<&String> = seen.intersection(&telling).collect();
             // The lesson's metrics begin with this sign.
             if !text.is_empty() || drawn.contains("│  ◆ ") {
-                found.push(format!("{name}, step {}: {right:?} is told by {text:?}\n{drawn}", at + 1));
+                found.push(format!("{name}, step {}: {right:?} is revealed by {text:?}\n{drawn}", at + 1));
             }
         }
     }
     found
 }
 
-/// Texts without the SQL that ran for them, and texts that it leaves no room.
+/// Texts without the SQL that ran for them, and texts that it leaves no space for.
 fn lack_sql(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
     let runs_sql = |lab: &Lab| !lab.shared.script.as_ref().unwrap().statements_of_text().is_empty();
     let mut found = Vec::new();
@@ -189,11 +189,11 @@ fn the_journal_hides_what_was_done_for_a_question() {
         format!("[[step]]\ndo = \"clients 2\"\n[[step]]\nsay = \"One\"\n[[step]]\ndo = \"clients 3\"\n[[step]]\n{ask}");
     let mut lab = crate::lesson::Lab::live(&steps, true);
     lab.key(Playback::Next);
-    let tells = |lab: &crate::lesson::Lab| {
+    let shown = |lab: &crate::lesson::Lab| {
         let drawn = picture(&lab.model, &view(), (160, 45));
         ["clients 2", "clients 3"].map(|action| drawn.contains(action))
     };
-    assert_eq!(tells(&lab), [true, false]);
+    assert_eq!(shown(&lab), [true, false]);
     lab.key(Playback::Answer(1));
-    assert_eq!(tells(&lab), [true, true]);
+    assert_eq!(shown(&lab), [true, true]);
 }

@@ -16,14 +16,14 @@ goal = ["state(s1) = frozen", "pending = 0"]
 hides_journal = true
 hint = ["mild", "strong"]
 [[step]]
-way = 1
+solution = 1
 do = "clients 3"
 [[step]]
-way = 1
+solution = 1
 wait = "state(s1) = frozen"
 within = "1s"
 [[step]]
-way = 2
+solution = 2
 do = "clients 5"
 [[step]]
 chapter = "Second"
@@ -41,7 +41,7 @@ fn task_has_no_deadline_and_accepts_any_solution() {
     assert!(!lab.script().goal().is_empty(), "Space passes no task");
     lab.frozen("s1");
     assert_eq!(lab.script().step().unwrap().name, "Done");
-    assert_ne!(lab.model.first().writer.plan.clients, 3, "the lab's own way was left to the learner");
+    assert_ne!(lab.model.first().writer.plan.clients, 3, "the lab's own solution was left to the learner");
     assert_eq!(lab.script().tally(), (1, 0), "one goal, one check");
 }
 
@@ -53,7 +53,7 @@ fn what_broke_the_cluster_is_hidden_until_the_goal_is_reached() {
     assert!(text.is_some_and(|number| number < before), "{text:?} {before}");
     lab.frozen("s1");
     assert_eq!(lab.script().journal_from(), 0);
-    assert_eq!(Lab::live(TASK, false).script().journal_from(), 0, "nobody guesses");
+    assert_eq!(Lab::live(TASK, false).script().journal_from(), 0, "no learner is guessing");
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn the_contents_hide_it_too() {
     let text = format!("[[step]]\ndo = \"clients 2\"\n[[step]]\nsay = \"Two clients\"\n{TASK}");
     assert!(!listed(&Lab::live(&text, true), 0));
     let lab = Lab::live(&text.replace("hides_journal = true", ""), true);
-    assert_eq!((listed(&lab, 0), listed(&lab, 2)), (true, false), "a text has told of the first act");
+    assert_eq!((listed(&lab, 0), listed(&lab, 2)), (true, false), "a text has described the first action");
 }
 
 /// A mark would show where to look.
@@ -117,6 +117,6 @@ fn course_has_required_hints_solutions_and_notes() {
         }
         let goals: Vec<_> = steps.iter().filter(|step| matches!(step.kind, StepKind::Goal { .. })).collect();
         assert!(goals.iter().all(|goal| goal.hints.len() >= 3), "{name}: fewer than three hints");
-        assert!(goals.is_empty() || lesson.solutions >= 2, "{name} shows one way only");
+        assert!(goals.is_empty() || lesson.solutions >= 2, "{name} shows only one solution");
     }
 }

@@ -117,7 +117,7 @@ fn status_refers_to_the_server_the_clients_use() {
         assert!(lab.value(condition), "{condition}");
     }
     assert!(lab.logged("2 commits wait for a synchronous standby (1 of s1, s2): done on p, not acknowledged"));
-    // What the panel tells is what its keys act on.
+    // What the panel shows is what its keys act on.
     for (command, on) in [("cancel", "p"), ("sync off", "p")] {
         let effects = lab.command(command);
         assert!(format!("{effects:?}").contains(&format!("node: NodeName(\"{on}\")")), "{command}: {effects:?}");
@@ -127,7 +127,7 @@ fn status_refers_to_the_server_the_clients_use() {
             OpOutput::Rule { names: String::new() }
         });
     }
-    assert!(!lab.logged("s2 streams from p") && !lab.logged("no commit waits any more"));
+    assert!(!lab.logged("s2 streams from p") && !lab.logged("no commit is blocked any more"));
     assert!(lab.value("rule = off"));
 }
 
@@ -222,7 +222,7 @@ fn wait_is_shown_when_long_or_blocked() {
         lab.last_message()
     );
     lab.waiting(&[20]);
-    assert_eq!(lab.last_message(), "no commit waits any more", "one is always on its way");
+    assert_eq!(lab.last_message(), "no commit is blocked any more", "one is always in flight");
     // Blocked by a fault: reported without delay.
     lab.command_ok("cut p | s1 s2");
     lab.waiting(&[20]);
@@ -234,7 +234,7 @@ fn wait_is_shown_when_long_or_blocked() {
     );
 }
 
-/// Its clients have lost it: whatever becomes of their commits, they wait for nobody.
+/// Its clients have lost it: whatever becomes of their commits, they wait for no standby.
 #[test]
 fn no_commit_waits_on_a_stopped_server() {
     let mut lab = Lab::live(2);
@@ -311,7 +311,7 @@ fn rule_status_names_its_server() {
     lab.complete_last(OpOutput::Sessions(1));
     assert_eq!(lab.last_message(), "1 session ended: its client never learns that the commit is there");
     lab.command("sync any 1 (p, s1, s2)");
-    assert!(lab.logged("p is the server itself, no standby of its own"), "{}", lab.last_message());
+    assert!(lab.logged("p is the server itself, not one of its standbys"), "{}", lab.last_message());
     // s1 is the lab's primary; here it is a name like any other.
     lab.command_ok("freeze p");
     let words = "p is frozen: connections stay open, and no commit returns until p is thawed or the clients go to another server";
@@ -363,7 +363,7 @@ fn writes_that_wait_for_a_server_name_it() {
     assert_eq!(lab.last_message(), "write 5: p does not answer; the writes wait until p takes them");
 }
 
-/// Frozen, with a failover counting down: what ends that is said.
+/// Frozen, with a failover counting down: the screen says what ends that.
 #[test]
 fn commits_of_a_frozen_primary_may_continue_elsewhere() {
     let mut lab = Lab::live(2);
@@ -399,7 +399,7 @@ fn a_crash_is_expected_only_where_a_command_ends_that_node() {
         let mut lab = Lab::live(3);
         lab.command(command);
         lab.state(node, NodeState::Exited(Some(2)));
-        lab.logged(&format!("{node} went down by itself (exit code 2)"))
+        lab.logged(&format!("{node} went down unexpectedly (exit code 2)"))
     };
     for (command, node, text) in [
         ("kill p", "p", false),

@@ -170,7 +170,7 @@ async fn loss_from_a_cut<R: Runtime>(mut harness: Harness<R>) {
 async fn loss_from_a_frozen_standby<R: Runtime>(mut harness: Harness<R>) {
     wait_for_writes(&mut harness, 1_000).await;
     harness.command("freeze s1").await;
-    // What fits into sockets on the way still arrives after the primary's death: they are filled first.
+    // Data already in socket buffers still arrives after the primary's death: they are filled first.
     harness.psql("p", "CREATE TABLE filler AS SELECT g, repeat('x', 1000) AS x FROM generate_series(1, 40000) g").await;
     wait_for_writes(&mut harness, 1_000).await;
     let report = fail_over(&mut harness, &["thaw s1"]).await;
@@ -209,14 +209,14 @@ async fn missing_guaranteed_write_fails_the_verdict<R: Runtime>(mut harness: Har
     let some =
         |m: Model| m.ledger.guaranteed.iter().find_map(|(client, set)| Some((*client, set.as_slice().first()?.0)));
     // Writes acknowledged before two samples confirmed the rule aren't guaranteed.
-    let (client, seq) = harness.until("a promised write", some).await;
+    let (client, seq) = harness.until("a guaranteed write", some).await;
     harness.quiesce_writer().await;
     let report = verify(&mut harness).await;
     assert!(agree_on(&mut harness, "p", &report).await.is_empty());
     harness.psql("p", &format!("DELETE FROM replab.writes WHERE client = {client} AND seq = {seq}")).await;
     harness.command("verify").await;
     let report = Report::of(harness.model());
-    let findings = ["1 lost write was promised by the synchronous rule in force"];
+    let findings = ["1 lost write was guaranteed by the synchronous rule"];
     assert_eq!((report.verdict.as_str(), &report.findings[..]), ("broken", &findings.map(str::to_owned)[..]));
     assert!(!report.is_success(), "the exit code hangs on this");
     let lost: Vec<_> = report.lost_ids.iter().map(|(client, ids)| (*client, ids.as_slice().to_vec())).collect();
@@ -258,7 +258,7 @@ async fn an_emptied_rule_loses<R: Runtime>(mut harness: Harness<R>) {
     let report = fail_over(&mut harness, &[]).await;
     // The last answers of before the cut may be among those counted.
     assert!(agree(&mut harness, &report).await.len() >= 1_000);
-    assert_eq!(report.writes.acked_with_warning, 0, "nobody was warned");
+    assert_eq!(report.writes.acked_with_warning, 0, "no client was warned");
     harness.close().await;
 }
 
@@ -308,7 +308,7 @@ async fn lesson_07_loss_matches_psql<R: Runtime>(mut harness: Harness<R>) {
     harness.close().await;
 }
 
-/// p's data directory becomes another cluster's, as where one on a tmpfs is initialised again at a restart: it is said
+/// p's data directory becomes another cluster's, as where one on a tmpfs is initialised again at a restart: it is reported
 /// once, nothing is evaluated any more, and a run without a screen ends with an error. As processes only: where an engine stores layers
 /// through FUSE, initdb can't fill a directory of a container that was emptied ("File exists").
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -32,7 +32,7 @@ fn s1(model: Model<'_>) -> &Node {
 const SENDER: &str = "SELECT count(*) FROM pg_stat_replication WHERE application_name = 's1'";
 const RECEIVER: &str = "SELECT count(*) FROM pg_stat_wal_receiver WHERE status = 'streaming'";
 
-/// From now until `psql` counts no row any more on the node that counts down, against what it said. Who counted down meanwhile.
+/// From now until `psql` counts no row any more on the node that counts down, compared with its countdown. Who counted down meanwhile.
 async fn noticed<R: Runtime>(harness: &mut Harness<R>, countdown: TimeoutCountdown, rows: &str) -> String {
     let (began, left) = (Instant::now(), Duration::from_millis(countdown.left_ms().expect("a timeout is set")));
     println!("{countdown:?}");
@@ -41,12 +41,12 @@ async fn noticed<R: Runtime>(harness: &mut Harness<R>, countdown: TimeoutCountdo
     let mut counting = BTreeSet::new();
     // The silence of interest lasts five seconds; a shorter one is just a busy server.
     let really = |c: &TimeoutCountdown| c.silent_ms > 2_000;
-    let mut look = |m: Model| counting.extend(m.countdowns().into_iter().filter(really).map(|c| c.by.to_string()));
-    while harness.psql_while(countdown.by.as_str(), rows, &mut look).await.as_deref() != Ok("0") {
+    let mut on_sample = |m: Model| counting.extend(m.countdowns().into_iter().filter(really).map(|c| c.by.to_string()));
+    while harness.psql_while(countdown.by.as_str(), rows, &mut on_sample).await.as_deref() != Ok("0") {
         assert!(began.elapsed() < DEADLINE, "{} doesn't give up\n{}", countdown.by, harness.journal());
     }
     let took = began.elapsed();
-    println!("{} gave up on {} after {took:?}; the countdown said {left:?}", countdown.by, countdown.on);
+    println!("{} gave up on {} after {took:?}; the countdown showed {left:?}", countdown.by, countdown.on);
     assert!(took.abs_diff(left) < SLACK, "{} gave up after {took:?}, not {left:?}", countdown.by);
     counting.into_iter().collect::<Vec<_>>().join(" ")
 }
@@ -79,7 +79,7 @@ async fn a_cut_link_is_noticed_when_the_countdown_says<R: Runtime>(mut harness: 
     // A frozen primary neither receives nor sends, so its standbys' receivers detect it.
     harness.command("freeze p").await;
     let receiver = harness.until("the receiver's countdown", |m| m.receiver_countdown(s1(m))).await;
-    assert!(harness.model().sender_countdown(s1(harness.model())).is_none(), "a frozen primary gives up on nobody");
+    assert!(harness.model().sender_countdown(s1(harness.model())).is_none(), "a frozen primary times out no standby");
     assert_eq!(noticed(&mut harness, receiver, RECEIVER).await, "s1 s2");
     harness.command("thaw p").await;
     harness.until_true("nothing to count down", |m| m.countdowns().is_empty()).await;
@@ -118,7 +118,7 @@ async fn check_detector_countdown<R: Runtime>(mut harness: Harness<R>, fault: &s
     let (from, (reported, left)) = harness.until("the countdown", |m| Some((m.shared.now, m.fails_over_in()?))).await;
     let detected = harness.until("the failover", |m| m.handovers.last()?.detected).await;
     let took = Duration::from_millis(detected.ms_since(from));
-    println!("{fault}: after {took:?}; the countdown said {left} ms ({reported:?})");
+    println!("{fault}: after {took:?}; the countdown showed {left} ms ({reported:?})");
     assert_eq!((reported, harness.model().handovers[0].kind), (cause, HandoverKind::Failover(cause)));
     assert!(left < 3_000, "it counts from the last good answer: {left} ms");
     assert!(took.abs_diff(Duration::from_millis(left)) < SLACK, "it took {took:?}, not {left} ms");

@@ -71,7 +71,7 @@ impl Lab {
     }
 
     async fn prepare(&self) {
-        let (progress, _told) = mpsc::unbounded_channel();
+        let (progress, _phases) = mpsc::unbounded_channel();
         self.runtime.prepare(std::slice::from_ref(&self.template), &progress).await.expect("a template");
         self.remember();
     }
@@ -106,7 +106,7 @@ impl Lab {
         let deadline = tokio::time::Instant::now() + TIMEOUT;
         loop {
             let event = tokio::time::timeout_at(deadline, self.events.recv()).await;
-            let event = event.unwrap_or_else(|_| panic!("not told in time; only {seen:?}"));
+            let event = event.unwrap_or_else(|_| panic!("not reported in time; only {seen:?}"));
             seen.push(event.expect("the runtime lives"));
             if seen.last().is_some_and(&wanted) {
                 return seen;
@@ -326,7 +326,7 @@ async fn jobs_run(lab: &mut Lab) {
     let text = job(lab, &s1, "pg_controldata", &["{data}"]).await;
     assert!(text.contains("shut down"), "{text}");
     let err = lab.runtime.run(&s2, &NodeJob { program: "true".into(), limit: TIMEOUT, ..NodeJob::default() }).await;
-    assert!(err.expect_err("it runs").to_string().contains("runs"));
+    assert!(err.expect_err("it is running").to_string().contains("the server is running"));
     // After a kill postmaster.pid says 1, and pg_rewind starts the server for a moment: it must not fail on that.
     lab.runtime.kill(&s2).await.expect("killed");
     lab.until_state(&s2, NodeState::Exited(Some(137))).await;
@@ -350,7 +350,7 @@ async fn jobs_run(lab: &mut Lab) {
     assert_eq!(query(lab.port(&s2).await, "SELECT count(*) FROM seen").await, "1");
     let seen = lab.until_state(&s2, NodeState::Running).await;
     let states = seen.iter().filter(|event| matches!(event, RuntimeEvent::State(..))).count();
-    assert_eq!(states, 1, "a job was told as the server: {seen:?}");
+    assert_eq!(states, 1, "a job was reported as the server: {seen:?}");
     fresh_node(lab).await;
 }
 
@@ -370,11 +370,11 @@ async fn fresh_node(lab: &Lab) {
 async fn addresses_work(lab: &Lab) {
     let p = name("p");
     let peer = lab.runtime.peer_address(&p).await.expect("an address");
-    let DialTarget::Tcp(peer) = peer else { panic!("{peer:?} is no address") };
+    let DialTarget::Tcp(peer) = peer else { panic!("{peer:?} is not an address") };
     tokio::net::TcpStream::connect(peer).await.expect("the container's own address answers");
     let (site, host) = lab.runtime.relay_host().await.expect("an address");
-    let RelaySite::Host(door) = site else { panic!("{site:?} isn't here") };
-    let listener = tokio::net::TcpListener::bind(door.address()).await.expect("the gateway is ours");
+    let RelaySite::Host(listen_address) = site else { panic!("{site:?} isn't on the host") };
+    let listener = tokio::net::TcpListener::bind(listen_address.address()).await.expect("the gateway is ours");
     let port = listener.local_addr().expect("bound").port();
     // s1 is stopped: a job in it dials this host as a relay's peer would.
     let dial = format!("host={host} port={port} user=postgres connect_timeout=5");

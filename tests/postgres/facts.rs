@@ -128,7 +128,7 @@ async fn client_outcomes_of_a_waiting_commit<R: Runtime>(mut harness: Harness<R>
     harness.close().await;
 }
 
-/// A commit that waits is flushed, and nobody else sees its row.
+/// A commit that waits is flushed, and no other session sees its row.
 async fn invisible<R: Runtime>(harness: &mut Harness<R>) {
     let waiting: i64 = harness
         .psql("p", "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'IPC' AND wait_event = 'SyncRep'")
@@ -165,7 +165,7 @@ async fn another_backend_dies<R: Runtime>(harness: &mut Harness<R>) {
     assert_eq!(
         count_present(harness, "p", &unknown).await,
         after.unknown,
-        "they were told to expect a rollback; it is there"
+        "they were warned to expect a rollback; it is there"
     );
 }
 
@@ -201,7 +201,7 @@ async fn timeouts_do_not_fire<R: Runtime>(harness: &mut Harness<R>) {
         assert_all_blocked(harness, 900, timeout).await;
         harness.command(&format!("set {timeout} 0 on p")).await;
     }
-    assert_eq!(harness.model().ledger.counts().unknown, 0, "nobody was told anything");
+    assert_eq!(harness.model().ledger.counts().unknown, 0, "no client got an answer");
 }
 
 /// The clients' connections close: their backends continue waiting, and the rows appear when they are released.
@@ -214,8 +214,8 @@ async fn client_disconnects<R: Runtime>(harness: &mut Harness<R>) {
     let gone = replab::model::work::ledger::minus(&harness.model().ledger.unknown, &before);
     assert_eq!(gone.values().map(replab::model::basics::ranges::Ranges::count).sum::<u64>(), u64::from(CLIENTS));
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
-    assert_eq!(harness.psql("p", waiting).await, CLIENTS.to_string(), "they go on waiting");
-    assert_eq!(count_present(harness, "p", &gone).await, 0, "nobody sees the rows");
+    assert_eq!(harness.psql("p", waiting).await, CLIENTS.to_string(), "they keep waiting");
+    assert_eq!(count_present(harness, "p", &gone).await, 0, "no session sees the rows");
     harness.command("sync off").await;
     harness.until_psql("p", waiting, "0").await;
     assert_eq!(count_present(harness, "p", &gone).await, u64::from(CLIENTS), "released, they are there");
@@ -477,9 +477,9 @@ async fn a_changed_rule_on_a_quiet_primary<R: Runtime>(harness: &mut Harness<R>,
     harness.command("write 1").await;
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
     harness.until_psql("p", waiting, "1").await;
-    let told_all =
+    let replayed_all =
         "SELECT replay_lsn = pg_current_wal_flush_lsn() FROM pg_stat_replication WHERE application_name = 's2'";
-    harness.until_psql("p", told_all, "t").await;
+    harness.until_psql("p", replayed_all, "t").await;
     let reply = "SELECT reply_time FROM pg_stat_replication WHERE application_name = 's2'";
     let before = harness.psql("p", reply).await;
     harness.command("sync first 1 (s2)").await;

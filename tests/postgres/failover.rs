@@ -93,7 +93,7 @@ fn last_rejoin(m: Model<'_>) -> &Rejoined {
 
 /// Asserts that all phases of the last handover are timed and add up.
 async fn check_timings<R: Runtime>(harness: &mut Harness<R>) -> f64 {
-    harness.until_true("the figures", |m| last_handover(m).reported).await;
+    harness.until_true("the handover report", |m| last_handover(m).reported).await;
     let split = last_handover(harness.model()).phase_times();
     let parts = [split.detection_ms, split.election_ms, split.promotion_ms, split.first_ack_ms];
     let sum: f64 = parts.iter().map(|p| p.expect("every part is known")).sum();
@@ -140,7 +140,7 @@ async fn failover_by_hand_and_by_itself<R: Runtime>(mut harness: Harness<R>) {
     let primary = harness.model().primary.clone().unwrap();
     assert_eq!(harness.psql(primary.as_str(), "SELECT pg_is_in_recovery()").await, "f");
     harness.command("auto-failover off").await;
-    assert_refused(&mut harness, "auto-failover off", "off already").await;
+    assert_refused(&mut harness, "auto-failover off", "already off").await;
     harness.command(&format!("rejoin {first}")).await;
     assert_standby_of(&mut harness, first.as_str(), primary.as_str()).await;
     harness.close().await;
@@ -170,7 +170,7 @@ async fn an_election_waits_for_enough_answers<R: Runtime>(mut harness: Harness<R
     wait_for_writes(&mut harness, 100).await;
     harness.command("kill p").await;
     harness.until_true("a waiting election", |m| m.handover().is_some_and(|h| h.waits_for == ["s1"])).await;
-    assert_eq!(harness.psql("s2", "SELECT pg_is_in_recovery()").await, "t", "nobody is promoted meanwhile");
+    assert_eq!(harness.psql("s2", "SELECT pg_is_in_recovery()").await, "t", "no node is promoted meanwhile");
     // A primary that returns meanwhile isn't killed, and remains the primary.
     harness.command("start p").await;
     until_logged(&mut harness, "p is back: no failover").await;
@@ -187,7 +187,7 @@ async fn an_election_waits_for_enough_answers<R: Runtime>(mut harness: Harness<R
     harness.command("stop s1").await;
     harness.command("auto-failover off").await;
     harness.command("kill s2").await;
-    assert_refused(&mut harness, "failover", "nobody to fail over to").await;
+    assert_refused(&mut harness, "failover", "no standby answers, so failover is impossible").await;
     harness.close().await;
 }
 
@@ -221,7 +221,7 @@ async fn silent_and_cut_off_primaries<R: Runtime>(mut harness: Harness<R>) {
     tokio::time::timeout(Duration::from_mins(1), harness.close()).await.unwrap();
 }
 
-/// The control file of a standby that followed a new primary still names the old timeline, and nobody streams to it any more: an
+/// The control file of a standby that followed a new primary still names the old timeline, and no node streams to it any more: an
 /// election must not take it for one that stayed behind.
 async fn a_timeline_is_known_when_the_stream_has_ended<R: Runtime>(mut harness: Harness<R>) {
     wait_for_writes(&mut harness, 50).await;
@@ -235,12 +235,12 @@ async fn a_timeline_is_known_when_the_stream_has_ended<R: Runtime>(mut harness: 
     harness.command("kill s1").await;
     harness.until_psql("s2", "SELECT count(*) FROM pg_stat_wal_receiver", "0").await;
     let seen = |m: Model| m.node(&name("s2")).unwrap().sample.as_ref().is_some_and(|s| s.receiver.is_none());
-    harness.until_true("a look without a stream", seen).await;
+    harness.until_true("a sample without a stream", seen).await;
     assert_eq!(timeline(harness.model()), 2, "{}", harness.journal());
     // After a restart only its files identify the timeline.
     harness.command("stop s2").await;
     harness.command("start s2").await;
-    harness.until_true("a look", seen).await;
+    harness.until_true("a sample", seen).await;
     assert_eq!(timeline(harness.model()), 2, "{}", harness.journal());
     harness.close().await;
 }
@@ -256,7 +256,7 @@ async fn without_fencing_two_primaries_remain<R: Runtime>(mut harness: Harness<R
     assert_eq!(last_handover(harness.model()).failed, None, "{}", harness.journal());
     let now = harness.model().primary.clone().unwrap();
     assert_ne!(now, name("p"));
-    until_logged(&mut harness, &format!("p is a primary too, beside {now}")).await;
+    until_logged(&mut harness, &format!("p is a primary too, alongside {now}")).await;
     for node in ["p", now.as_str()] {
         assert_eq!(harness.psql(node, "SELECT pg_is_in_recovery()").await, "f");
     }
@@ -293,13 +293,13 @@ async fn allowed_loss_lets_the_election_proceed<R: Runtime>(mut harness: Harness
     let all: u64 = harness.psql("p", ROWS).await.parse().unwrap();
     harness.command("stop s1").await;
     harness.command("kill p").await;
-    assert_refused(&mut harness, "failover", "s1 is missing. `failover allow-loss` goes on without").await;
+    assert_refused(&mut harness, "failover", "s1 is missing. `failover allow-loss` continues without them").await;
     harness.command("start p").await;
     // Automatic failover also waits until loss is allowed.
     harness.command("auto-failover on timeout 500ms").await;
     harness.until_true("the first probe", |m| first_probe(m, "p")).await;
     harness.command("kill p").await;
-    until_logged(&mut harness, "could be lost (`failover allow-loss` goes on without them)").await;
+    until_logged(&mut harness, "could be lost (`failover allow-loss` continues without them)").await;
     harness.command("failover allow-loss").await;
     harness.until_true("s2 to take over", |m| m.primary == Some(name("s2")) && m.handover().is_none()).await;
     harness.command("auto-failover off").await;
@@ -309,11 +309,12 @@ async fn allowed_loss_lets_the_election_proceed<R: Runtime>(mut harness: Harness
     assert!(lost >= 150 && lost == all - kept, "{lost} lost, {all} there were, {kept} are left");
     until_logged(
         &mut harness,
-        "No promise was broken: none covered that election (only 1 of the 2 required standbys answered",
+        "No guarantee was broken: the rule didn't guarantee the missing writes, \
+         because only 1 of the 2 required standbys answered",
     )
     .await;
     // s1 returns with all of them: it is repointed, and can't follow.
-    until_logged(&mut harness, "s1 still follows p (it is down); it is told to follow s2").await;
+    until_logged(&mut harness, "s1 still follows p (it is down); it will be repointed to s2").await;
     harness.command("start s1").await;
     until_logged(&mut harness, "s1 is back and still follows p").await;
     until_logged(&mut harness, "s1 can't follow s2").await;
@@ -329,10 +330,10 @@ async fn later_guarantee_is_enforced<R: Runtime>(harness: &mut Harness<R>, prima
     wait_for_writes(harness, 50).await;
     let some =
         |m: Model| m.ledger.guaranteed.iter().find_map(|(client, set)| Some((*client, set.as_slice().first()?.0)));
-    let (client, seq) = harness.until("a promised write", some).await;
+    let (client, seq) = harness.until("a guaranteed write", some).await;
     quiesce(harness).await;
     harness.psql(primary, &format!("DELETE FROM replab.writes WHERE client = {client} AND seq = {seq}")).await;
     harness.command("verify").await;
     let evaluated = harness.model().verification.clone().unwrap();
-    assert_eq!(evaluated.findings(), ["1 lost write was promised by the synchronous rule in force"]);
+    assert_eq!(evaluated.findings(), ["1 lost write was guaranteed by the synchronous rule"]);
 }

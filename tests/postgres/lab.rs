@@ -113,7 +113,7 @@ async fn quiesce<R: Runtime>(harness: &mut Harness<R>) -> u64 {
         if (counts.pending, written.to_string()) == (0, there.clone()) {
             return counts.acked;
         }
-        assert!(Instant::now() < end, "{there} rows, and the books say {counts:?}");
+        assert!(Instant::now() < end, "{there} rows, and the ledger has {counts:?}");
     }
 }
 
@@ -143,7 +143,7 @@ fn median(mut times: Vec<Duration>) -> Duration {
     times[times.len() / 2]
 }
 
-/// Changes the rule so that commits which wait are let go; from the reload, as the server tells it, to the lab showing them released.
+/// Changes the rule so that commits which wait are let go; from the reload, as the server reports it, to the lab showing them released.
 async fn released_after<R: Runtime>(harness: &mut Harness<R>, command: &str) -> Duration {
     let waited = acked(harness.model());
     harness.session.submit(command.parse().unwrap(), Origin::User);
@@ -221,7 +221,7 @@ async fn rules_that_hang<R: Runtime>(harness: &mut Harness<R>) {
     harness.command("replay resume s1").await;
     assert_eq!(harness.psql("s1", "SELECT pg_is_wal_replay_paused()").await, "f");
     no_commit_waits(harness).await;
-    // Under `on` a standby that doesn't replay holds nobody up, under `local` not even a frozen one. The writer rests
+    // Under `on` a standby that doesn't replay blocks no commit, under `local` not even a frozen one. The writer rests
     // meanwhile: a commit that began at the old level would wait for ever, as it should.
     for (level, fault) in [("commit on", "replay pause s1"), ("commit local", "freeze s1")] {
         harness.command(level).await;
@@ -283,9 +283,9 @@ async fn passwords_stay_secret<R: Runtime>(harness: &mut Harness<R>) {
     let mut summary = command_lines();
     assert!(summary.iter().any(|(_, words)| words.contains("postgres")), "the servers' words are among them");
     for node in ["p", "s1", "s2"] {
-        let way = harness.psql(node, "SHOW primary_conninfo").await;
-        assert_eq!(way.contains("passfile="), node != "p", "{node}: {way}");
-        summary.push((format!("primary_conninfo of {node}"), way));
+        let conninfo = harness.psql(node, "SHOW primary_conninfo").await;
+        assert_eq!(conninfo.contains("passfile="), node != "p", "{node}: {conninfo}");
+        summary.push((format!("primary_conninfo of {node}"), conninfo));
         if let Some(inspected) = harness.inspected(node).await {
             assert!(inspected.contains(&harness.model().shared.lab), "{inspected}");
             summary.push((format!("inspect {node}"), inspected));
@@ -330,7 +330,7 @@ async fn marked_stale<R: Runtime>(harness: &mut Harness<R>, fault: &str, fix: &s
         fastest = fastest.min(seen_after(harness, fault, |m| silent(m, standby)).await);
         assert_eq!(harness.psql("p", &sender(standby, "state")).await, "streaming", "PostgreSQL knows nothing yet");
         harness.command(fix).await;
-        harness.until_true("fresh figures", |m| matches!(link(m, standby), LinkStatus::Connected(_))).await;
+        harness.until_true("fresh metrics", |m| matches!(link(m, standby), LinkStatus::Connected(_))).await;
     }
     assert!(fastest < Duration::from_secs(1), "{fault}: called old only after {} ms", fastest.as_millis());
 }
@@ -388,14 +388,14 @@ async fn reset_restores_the_initial_state<R: Runtime>(mut harness: Harness<R>) {
     let spoiled = harness.command("reset").await;
     let first = harness.model().shared.bring_up_ms.unwrap();
     let reported = harness.journal();
-    assert!(reported.contains("back in its first state after"), "{reported}");
-    assert!(!reported.contains("went down by itself"), "{reported}");
+    assert!(reported.contains("back in its initial state after"), "{reported}");
+    assert!(!reported.contains("went down unexpectedly"), "{reported}");
     let names: Vec<String> = harness.model().nodes.iter().map(|n| n.name.to_string()).collect();
     assert_eq!((names.join(" "), harness.model().primary.clone()), ("p s1 s2".to_owned(), Some(name("p"))));
     assert!(harness.model().faults().is_empty());
     assert!(harness.model().heartbeat);
     let plan = WriterPlan { target: Some(name("p")), ..steady() };
-    assert_eq!(harness.model().writer.plan, plan, "the writer begins anew");
+    assert_eq!(harness.model().writer.plan, plan, "the writer restarts");
     assert_ne!(harness.psql("p", "SELECT pg_postmaster_start_time()").await, old);
     assert_eq!(harness.psql("p", "SHOW synchronous_standby_names").await, "");
     assert_eq!(harness.psql("p", "SELECT to_regclass('junk') IS NULL").await, "t");
@@ -416,7 +416,7 @@ async fn reset_restores_the_initial_state<R: Runtime>(mut harness: Harness<R>) {
     harness.close().await;
 }
 
-/// A killed backend sends no message, the server's other backends get the reason if there is time, and a killed server isn't said to have
+/// A killed backend sends no message, the server's other backends get the reason if there is time, and a killed server isn't reported to have
 /// terminated anything.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn session_end_reason_comes_from_the_server() {
@@ -430,7 +430,7 @@ async fn session_end_reason_comes_from_the_server() {
     harness.until_true("both to be over", |m| closed(m, "a") && closed(m, "b")).await;
     let text = harness.journal();
     let gone = |session: &str| {
-        format!("the session {session} is gone: its connection to p ended without a word. A server process")
+        format!("the session {session} is gone: its connection to p ended without a message. A killed server process")
     };
     let warned =
         "p has ended the session b: WARNING 57P02: terminating connection because of crash of another server process";

@@ -31,14 +31,14 @@ everywhere! { WriterPlan { clients: 4, rate: Rate::PerSecond(100), ..WriterPlan:
 /// The same tests with sidecar relays.
 macro_rules! with_sidecar {
     ($($name:ident)*) => {
-        mod beside {
+        mod sidecar {
             use super::*;
 
             $(#[ignore = "long: the extended suite runs it"]
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn $name() {
                 let writer = WriterPlan { clients: 4, rate: Rate::PerSecond(100), ..WriterPlan::default() };
-                if let Some(stage) = Harness::in_docker_beside(18, Topology::primary_with(2), writer).await {
+                if let Some(stage) = Harness::in_docker_with_sidecar(18, Topology::primary_with(2), writer).await {
                     super::$name(stage).await;
                 }
             })*
@@ -135,7 +135,7 @@ async fn cuts_both_ways_and_one_way<R: Runtime>(mut harness: Harness<R>) {
     harness.command("heal p -> s1").await;
     arrives(&mut harness, &["s1"]).await;
 
-    // WAL comes to s1, and nobody hears of it: a synchronous commit waits though the row is there.
+    // WAL comes to s1, and p gets no confirmation: a synchronous commit waits though the row is there.
     harness.command("sync first 1 (s1)").await;
     harness.until_psql("p", &row("sync_state"), "sync").await;
     harness.command("cut s1 -> p").await;
@@ -212,7 +212,7 @@ async fn delays_and_rates<R: Runtime>(mut harness: Harness<R>) {
         })
         .await;
     harness.command("heartbeat on").await;
-    // Slow isn't silent, and a fault beside it doesn't replace it.
+    // Slow isn't silent, and a second fault doesn't replace it.
     harness.command("throttle p -> s1 1MB/s").await;
     harness.command("slow p s1 100ms ±20ms").await;
     assert_eq!(badges(&harness), "p–s1 slow 100ms ±20ms, p→s1 1MB/s");
@@ -325,7 +325,7 @@ async fn client_link_faults<R: Runtime>(mut harness: Harness<R>) {
     harness.command("heal client p").await;
     harness.until_true("writes again", |m| acked(m) > held + 20).await;
 
-    // p does what it is asked, and its answers get lost on the way.
+    // p does what it is asked, and its answers are lost in transit.
     harness.command("cut p -> client").await;
     harness.sync_ledger().await;
     let held = harness.until("answers that don't come", |m| (m.ledger.counts().pending == 4).then(|| acked(m))).await;
@@ -338,9 +338,9 @@ async fn client_link_faults<R: Runtime>(mut harness: Harness<R>) {
     harness
         .until_true("slow writes", |m| m.writer.pulse.p50_us.is_some_and(|us| (160_000..260_000).contains(&us)))
         .await;
-    let way = (LinkEnd::Client, LinkEnd::from(name("p")));
+    let ends = (LinkEnd::Client, LinkEnd::from(name("p")));
     let turns =
-        |m: Model| m.shared.traffic.iter().find(|t| (&t.from, &t.to) == (&way.0, &way.1)).map(|t| t.round_trips);
+        |m: Model| m.shared.traffic.iter().find(|t| (&t.from, &t.to) == (&ends.0, &ends.1)).map(|t| t.round_trips);
     let before = harness.until("counts", turns).await;
     harness.until_true("round trips", |m| turns(m).is_some_and(|n| n > before + 4)).await;
     harness.command("heal").await;
@@ -389,8 +389,8 @@ async fn traffic_is_counted<R: Runtime>(mut harness: Harness<R>) {
     let from = harness.model().shared.now;
     harness.until_true("the next count, twice a second", |m| m.shared.now.ms_since(from) > 1_200).await;
     let before = harness.until("counts", counted).await;
-    let way = |m: Model| passed(m, LinkEnd::Client, LinkEnd::from(name("p"))).unwrap();
-    let (began, mut writes) = (way(harness.model()), 0);
+    let client_traffic = |m: Model| passed(m, LinkEnd::Client, LinkEnd::from(name("p"))).unwrap();
+    let (began, mut writes) = (client_traffic(harness.model()), 0);
     while writes < 40 {
         (done, writes) = (acked(harness.model()), writes + 10);
         harness.command("write 10").await;
@@ -400,7 +400,7 @@ async fn traffic_is_counted<R: Runtime>(mut harness: Harness<R>) {
     let more = |m: Model, i: usize| counted(m).unwrap()[i] - before[i];
     harness.until_true("40 round trips", |m| more(m, 1) >= 240 && more(m, 2) >= 40).await;
     assert_eq!([more(harness.model(), 1), more(harness.model(), 2)], [240, 40]);
-    let (ended, bytes) = (way(harness.model()), more(harness.model(), 0));
+    let (ended, bytes) = (client_traffic(harness.model()), more(harness.model(), 0));
     let of = |now: u64, then: u64| now - then;
     assert_eq!(of(ended.up.messages.unwrap(), began.up.messages.unwrap()), 120);
     let (up, down) = (of(ended.up.bytes, began.up.bytes), of(ended.down.bytes, began.down.bytes));

@@ -59,9 +59,9 @@ async fn run(major: u32, seed: u64) {
     let writer = WriterPlan { rate: Rate::PerSecond(60), ..WriterPlan::default() };
     let Some(mut harness) = Harness::in_docker(major, Topology::with_primaries(2, 0), writer).await else { return };
     let rows = dice.u32(3..30);
-    let settling = dice.choice(["off", "last-writer", "first-writer"]).unwrap();
-    println!("seed {seed}: settle {settling}, {rows} rows");
-    harness.command(&format!("conflict-policy {settling}")).await;
+    let policy = dice.choice(["off", "last-writer", "first-writer"]).unwrap();
+    println!("seed {seed}: conflict policy {policy}, {rows} rows");
+    harness.command(&format!("conflict-policy {policy}")).await;
     for group in ["a", "b"] {
         harness.command(&format!("mix 10/75/15 over {rows} rows by {group}")).await;
     }
@@ -120,7 +120,7 @@ async fn an_independent_reader_counts_the_same_with_more_seeds() {
     }
 }
 
-/// Tables change on all servers while both write: no row comes to a server that has no place for it.
+/// Tables change on all servers while both write: no row comes to a server that lacks a column for it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn tables_change_everywhere_under_load() {
@@ -218,7 +218,7 @@ async fn any_table_is_compared() {
     harness.close().await;
 }
 
-/// A column that somebody has added to the lab's own table is compared, and kept where rows are repaired.
+/// A column that the user has added to the lab's own table is compared, and kept where rows are repaired.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_are_repaired_with_all_columns() {
     let quiet = WriterPlan { paused: true, ..WriterPlan::default() };

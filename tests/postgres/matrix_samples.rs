@@ -8,7 +8,7 @@ use crate::support::env::{Backend, block_on};
 /// Runs a cell with its built-in assertions; the tests here add further ones.
 fn cell(backend: Backend, fault: &str, mode: &str) -> Option<Cell> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    backend.is_available().then(|| runtime.block_on(play(backend, fault, mode)).expect("this ground has it"))
+    backend.is_available().then(|| runtime.block_on(play(backend, fault, mode)).expect("this backend has the cell"))
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn a_lost_engine_is_no_loss_of_writes() {
     }
 }
 
-/// docs/faults.md is written by the extended suite; what stands there must be of this table.
+/// docs/faults.md is written by the extended suite; it must match the fault table.
 #[test]
 fn the_page_has_every_fault_and_mode() {
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/faults.md")).unwrap();

@@ -7,7 +7,7 @@ fn assert_no_mismatch(backend: Backend, seed: u64) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let Some(tally) = runtime.block_on(crate::oracle::play::play(backend, seed, 2)) else { return };
     println!(
-        "{} casts, {} nodes judged, {} read from, {} programs",
+        "{} captures, {} nodes evaluated, {} read from, {} programs",
         tally.captures, tally.evaluated, tally.read, tally.programs
     );
     if std::env::var_os("NET_SEEDS").is_some() {

@@ -54,7 +54,7 @@ impl Lab {
 
     fn data(&self, node: &NodeName) -> PathBuf {
         let version = self.runtime.path(node, &NodePath::Data("PG_VERSION".to_owned()));
-        Path::new(&version).parent().expect("a folder").to_owned()
+        Path::new(&version).parent().expect("a directory").to_owned()
     }
 
     /// `destroy_all` leaves no process and no directory.
@@ -93,7 +93,7 @@ fn template() -> TemplateSpec {
 }
 
 fn temp_dir() -> TempDir {
-    let dir = tempfile::Builder::new().prefix("replab-test-").tempdir().expect("a folder");
+    let dir = tempfile::Builder::new().prefix("replab-test-").tempdir().expect("a directory");
     fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o711)).expect("open for the servers' user");
     dir
 }
@@ -205,12 +205,12 @@ async fn template_is_created_once() {
     let began = Instant::now();
     first.prepare(std::slice::from_ref(&template), &tx).await.expect("cached");
     println!("a cached template is found in {:?}", began.elapsed());
-    assert!(text.try_recv().is_err(), "nothing is made again");
+    assert!(text.try_recv().is_err(), "nothing is rebuilt");
     let of_cache = |one: &Leftover| one.id.starts_with(&*dirs.cache.to_string_lossy());
     let in_cache: Vec<Leftover> = clean::leftovers(&dirs).into_iter().filter(of_cache).collect();
     assert!(in_cache.len() == 1 && in_cache[0].kind == "template", "{in_cache:?}");
     clean::remove(&in_cache[0]).expect("removed");
-    second.prepare(std::slice::from_ref(&template), &tx).await.expect("made again");
+    second.prepare(std::slice::from_ref(&template), &tx).await.expect("rebuilt");
     assert!(text.try_recv().is_ok());
     for runtime in [first, second] {
         runtime.destroy_all().await.expect("removed");
@@ -397,7 +397,7 @@ async fn leftovers_of_a_dead_owner_are_removed() {
     let found = listed(&lab.dirs, &id);
     assert!(!found.alive && found.kind == "process tree", "{found:?}");
     let other = Leftover { owner: None, ..found.clone() };
-    assert!(clean::remove(&other).is_err(), "another owner than the list said");
+    assert!(clean::remove(&other).is_err(), "another owner than the list showed");
     assert!(!pids(&data).is_empty());
     clean::remove(&found).expect("removed");
     assert!(pids(&data).is_empty() && !Path::new(&id).exists());

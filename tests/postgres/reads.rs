@@ -76,7 +76,7 @@ async fn stale_read_counts_match_psql<R: Runtime>(mut harness: Harness<R>) {
     let before = harness.model().ledger.counts().acked;
     harness.until_true("writes that only p has", |m| m.ledger.counts().acked >= before + 30).await;
     harness.command("pause").await;
-    harness.until_true("no write under way", |m| m.ledger.counts().pending == 0).await;
+    harness.until_true("no write in progress", |m| m.ledger.counts().pending == 0).await;
     let all = rows(&mut harness, "p").await;
     let fresh = read(&mut harness, "primary").await;
     assert_eq!((fresh.stale, fresh.back), (0, 0), "{fresh:?}");
@@ -91,7 +91,7 @@ async fn stale_read_counts_match_psql<R: Runtime>(mut harness: Harness<R>) {
     assert!(there.stale == 0 && (1..=pairs).contains(&there.back), "{there:?}");
     let fresh = read(&mut harness, "primary").await;
     assert_eq!((fresh.evaluated(), fresh.stale, fresh.back), (fresh.reads, 0, 0), "{fresh:?}");
-    assert_eq!(newer(&all, &rows(&mut harness, now.as_str()).await), missing, "nobody wrote meanwhile");
+    assert_eq!(newer(&all, &rows(&mut harness, now.as_str()).await), missing, "no client wrote meanwhile");
     harness.command("resume").await;
     harness.until_true("new writes of every client", |m| m.writer.pulse.commits > 10).await;
     let fresh = read(&mut harness, "primary").await;

@@ -200,7 +200,7 @@ async fn arrive_whole(
 async fn connections_are_refused_until_an_upstream_is_set() {
     let (relay, tx) = relay_to(None);
     let mut waits = TcpStream::connect(relay.address()).await.unwrap();
-    assert!(timeout(QUIET, waits.read_u8()).await.is_err(), "nothing was told yet: it waits");
+    assert!(timeout(QUIET, waits.read_u8()).await.is_err(), "no target is set yet: it waits");
     tx.send_replace(Some(DialTarget::Down));
     assert_eq!(waits.read(&mut [0]).await.unwrap(), 0, "closed");
     let mut late = TcpStream::connect(relay.address()).await.unwrap();
@@ -219,13 +219,13 @@ async fn pending_connect_is_aborted_when_the_upstream_changes() {
     full.bind(ANY).unwrap();
     let full = full.listen(0).unwrap();
     let there = full.local_addr().unwrap();
-    let mut room = Vec::new();
+    let mut queued = Vec::new();
     while let Ok(taken) = timeout(QUIET, TcpStream::connect(there)).await {
-        room.push(taken.unwrap());
+        queued.push(taken.unwrap());
     }
     let (relay, tx) = relay_to(Some(there));
     let mut near = TcpStream::connect(relay.address()).await.unwrap();
-    assert!(timeout(QUIET, near.read_u8()).await.is_err(), "it is under way");
+    assert!(timeout(QUIET, near.read_u8()).await.is_err(), "the connection attempt is in progress");
     let listener = TcpListener::bind(ANY).await.unwrap();
     tx.send_replace(Some(listener.local_addr().unwrap().into()));
     let reached = timeout(TIMEOUT, listener.accept()).await;
@@ -237,7 +237,7 @@ async fn pending_connect_is_aborted_when_the_upstream_changes() {
         .await
         .unwrap();
     assert!(receives(&mut near, 7, true).await);
-    drop((full, room));
+    drop((full, queued));
 }
 
 #[tokio::test]
@@ -353,7 +353,7 @@ async fn a_connection_that_was_never_answered_ends_once_the_upstream_answers_oth
     let ended = timeout(TIMEOUT, other.read(&mut [0; 8])).await.unwrap();
     assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
     far.write_all(b"!").await.unwrap();
-    assert!(receives(&mut near, b'!', true).await, "the other goes on");
+    assert!(receives(&mut near, b'!', true).await, "the other continues");
 }
 
 /// After retargeting, existing connections would get another link's faults.

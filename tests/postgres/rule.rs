@@ -44,7 +44,7 @@ async fn a_rule_is_in_force_once_the_checkpointer_has_read_it() {
     assert_eq!(
         harness.psql_within(Duration::from_secs(5), "p", COMMIT).await.as_deref(),
         Some(""),
-        "it waits for nobody yet"
+        "it waits for no standby yet"
     );
     let runs = |m: replab::model::Model| m.shared.ops.contains_key(&replab::model::basics::ids::OpId(sync));
     assert!(runs(harness.model()), "the lab doesn't say that the rule is in force\n{}", harness.journal());

@@ -55,7 +55,7 @@ async fn each_setting_too_low_is_reported_and_fixed<R: Runtime>(mut harness: Har
             assert!(harness.try_command(&format!("promote {standby}")).await.unwrap_err().contains(&why));
         }
         let refused = harness.try_command("replay resume s1").await.unwrap_err();
-        assert!(refused.contains("resumed, it would shut down. `raise s1` mends it"), "{refused}");
+        assert!(refused.contains("resumed, it would shut down. `raise s1` fixes it"), "{refused}");
         harness.command("heal").await;
         both_replay(&mut harness).await;
         for standby in ["s1", "s2"] {
@@ -63,7 +63,7 @@ async fn each_setting_too_low_is_reported_and_fixed<R: Runtime>(mut harness: Har
         }
     }
     let by_person = harness.model().fault_log.iter().any(|f| f.kind == "replay-paused");
-    assert!(!by_person, "nobody paused it: {:?}", harness.model().fault_log);
+    assert!(!by_person, "the user didn't pause it: {:?}", harness.model().fault_log);
     // A standby added later gets them too, and starts.
     harness.command("add s3").await;
     until(&mut harness, "link(s3) = streaming").await;
@@ -96,13 +96,13 @@ async fn a_standby_that_starts_with_too_low_a_setting<R: Runtime>(mut harness: H
     let why = format!("max_wal_senders {old} < {new} on p");
     let failed = harness.try_command("start s1").await.unwrap_err();
     assert!(failed.contains("ended while it started"), "{failed}");
-    let text = format!("(s1: recovery aborted because of insufficient parameter settings: {why}; `raise s1` mends it)");
+    let text = format!("(s1: recovery aborted because of insufficient parameter settings: {why}; `raise s1` fixes it)");
     assert!(harness.journal().contains(&text), "{}", harness.journal());
     let text = format!("s1 shuts down, because it can't replay: {why}. `raise s1`");
     assert!(harness.journal().contains(&text), "{}", harness.journal());
     harness.command("raise s1").await;
     until(&mut harness, "replay_paused_by(s1) = nobody").await;
-    assert!(harness.try_command("raise s1").await.unwrap_err().contains("no setting of s1 is known to be lower"));
+    assert!(harness.try_command("raise s1").await.unwrap_err().contains("no setting of s1 is known to be too low"));
     // Resumed outside the lab it goes down.
     drop(harness.try_psql("s2", "SELECT pg_wal_replay_resume()").await);
     until(&mut harness, "state(s2) = down").await;

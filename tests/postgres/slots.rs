@@ -78,7 +78,7 @@ async fn a_slot_from_reserved_to_lost<R: Runtime>(mut harness: Harness<R>) {
     // An orphaned slot is dropped by the suggested command.
     let drop = "sql p SELECT pg_drop_replication_slot('s4')";
     let text = format!(
-        "the slot s4 on p is lost{why}: nobody can use it any more, and no standby of p streams by it. `{drop}`"
+        "the slot s4 on p is lost{why}: it can't be used any more, and no standby of p streams from it. `{drop}`"
     );
     // The server ends one slot after the other, and a sample may come in between.
     harness.until_true("s4's end", |m| m.shared.journal.entries().any(|e| e.text.contains(&text))).await;
@@ -109,7 +109,7 @@ async fn rejoined_standby_leaves_no_slot_behind() {
     harness.close().await;
 }
 
-/// The lab's own slots follow a handover; those of other programs stay where they are, and that is said.
+/// The lab's own slots follow a handover; those of other programs stay where they are, and that is reported.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn external_slots_stay_and_are_reported() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with(2), WriterPlan::default()).await else {
@@ -132,7 +132,7 @@ async fn external_slots_stay_and_are_reported() {
     for command in ["kill s1", "failover", "rejoin s1 rebuild"] {
         harness.command(command).await;
     }
-    let text = "Slots of other programs went with the old data of s1: backup";
+    let text = "Slots of other programs were discarded with the old data of s1: backup";
     assert!(harness.journal().contains(text), "{}", harness.journal());
     harness.close().await;
 }
@@ -203,7 +203,7 @@ async fn an_idle_slot_is_lost_on_19() {
     an_idle_slot_is_lost(19).await;
 }
 
-/// From 18 on: a slot that nobody uses for so long is lost at the next checkpoint, however little it keeps; not before.
+/// From 18 on: a slot that is unused for so long is lost at the next checkpoint, however little it keeps; not before.
 async fn an_idle_slot_is_lost(major: u32) {
     let topology = Topology::primary_with(2);
     let Some(mut harness) = Harness::in_docker(major, topology, WriterPlan::default()).await else { return };
@@ -232,18 +232,18 @@ fn df() -> u64 {
 }
 
 async fn a_low_disk_holds_the_writer<R: Runtime>(mut harness: Harness<R>) {
-    let free = harness.until("a look at the disk", |m| m.shared.disk_free).await;
+    let free = harness.until("a sample of the disk", |m| m.shared.disk_free).await;
     println!("free: {free}, by df: {}", df());
     assert!(free.abs_diff(df()) < 4 << 30, "others write here too, but not that much");
-    // Writes asked for beside the plan are held, too.
+    // Writes requested outside the plan are held, too.
     harness.command("write 200000").await;
     harness.until_true("acked writes", |m| m.ledger.counts().acked > 10).await;
     // More than any disk has.
     harness.session.lab.shared.disk_floor = 1 << 60;
     harness.until_true("the writer to be held", |m| m.shared.disk_low).await;
-    harness.until_true("nothing under way", |m| m.ledger.counts().pending == 0 && m.writer.pulse.commits == 0).await;
+    harness.until_true("no write in progress", |m| m.ledger.counts().pending == 0 && m.writer.pulse.commits == 0).await;
     let rows = harness.psql("p", "SELECT count(*) FROM replab.writes").await;
-    assert!(harness.try_command("write 3").await.unwrap_err().contains("make room first"));
+    assert!(harness.try_command("write 3").await.unwrap_err().contains("free some disk space"));
     harness.command("rate max").await;
     let seen = harness.model().shared.now;
     harness.until_true("a second", |m| m.shared.now.ms_since(seen) > 1_000).await;
@@ -285,7 +285,7 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else { return };
     let guaranteed = |m: Model| count(&m.ledger.guaranteed);
     harness.command("sync any 1 (s1, s2)").await;
-    harness.until_true("promises", |m| guaranteed(m) > 20).await;
+    harness.until_true("guaranteed writes", |m| guaranteed(m) > 20).await;
     let (mut receiver, _dir) = receivewal(&harness, "s1").await;
     harness.until_true("two to be seen", |m| m.namesakes(s1(m)).len() == 1).await;
     let rows = "SELECT count(*) FROM pg_stat_replication WHERE application_name = 's1' AND sync_state = 'quorum'";
@@ -301,7 +301,7 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     let (before, acked) = (guaranteed(harness.model()), harness.model().ledger.counts().acked);
     harness.until_true("writes that only it confirms", |m| m.ledger.counts().acked > acked + 40).await;
     assert_eq!(guaranteed(harness.model()), before);
-    // Commits return, and nobody says that they wait.
+    // Commits return, and they aren't reported as blocked.
     let words = harness.model().describe_rule();
     assert!(words.contains("any 1 of s1, another s1, s2") && !words.contains("None answers"), "{words}");
     let needs = harness.model().required_standbys();
@@ -309,7 +309,7 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
     receiver.kill().await.unwrap();
     harness.until_true("commits to wait", |m| m.describe_rule().contains("None answers: commits wait.")).await;
     harness.command("heal").await;
-    harness.until_true("promises again", |m| guaranteed(m) > before + 20).await;
+    harness.until_true("guaranteed writes again", |m| guaranteed(m) > before + 20).await;
     assert!(
         harness.journal().contains("only standbys of the lab count for the rule of p again"),
         "{}",

@@ -43,7 +43,7 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
     harness.command("promote s1").await;
     let from = harness.model().shared.now;
     let sampled = |m: Model| ["p", "s1", "s2"].iter().all(|n| m.node(&name(n)).unwrap().seen > Some(from));
-    harness.until_true("a look at each", sampled).await;
+    harness.until_true("a sample of each", sampled).await;
     harness
         .until_true("silence to be known", |m| matches!(link(m, "s2"), LinkStatus::LastKnown { ms, .. } if ms > 1_500))
         .await;
@@ -68,7 +68,7 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
     harness.until_true("three seconds more", |m| m.shared.now.0 > until).await;
     assert!(matches!(link(harness.model(), "s2"), LinkStatus::LastKnown { .. }));
     assert!(!harness.journal().contains("s2 streams from p"), "{}", harness.journal());
-    // The panel's key acts on what the panel tells.
+    // The panel's key acts on what the panel shows.
     harness.command("cancel").await;
     harness.until_true("answers with a warning", |m| m.ledger.counts().acked_with_warning >= 4).await;
     harness.command("sync off").await;
@@ -76,17 +76,17 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
     harness.close().await;
 }
 
-/// ANY 1 with one of two cut off continues: a hundred writes a second, and nobody is said to wait, or to wait for the one that is gone.
+/// ANY 1 with one of two cut off continues: a hundred writes a second, and no commit is reported to wait, or to wait for the one that is gone.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
-async fn commits_that_a_healthy_standby_confirms_are_not_said_to_wait() {
+async fn commits_that_a_healthy_standby_confirms_are_not_reported_as_blocked() {
     let Some(mut harness) = lab().await else { return };
     for command in ["sync any 1 (s1, s2)", "rate 100", "cut p s2"] {
         harness.command(command).await;
     }
     let (before, listed, samples) = (harness.model().ledger.counts().acked, Cell::new(0_usize), Cell::new(0_usize));
     // What a busy machine really makes wait is long; everything else is not to be shown.
-    let judge = |m: Model| {
+    let check = |m: Model| {
         // A machine that is stalled for half a second makes s1 silent: then commits are held.
         if matches!(link(m, "s1"), LinkStatus::Connected(_)) {
             assert_eq!((m.required_standbys().describe(), m.required_standbys().blocked), ("s1".to_owned(), false));
@@ -98,8 +98,8 @@ async fn commits_that_a_healthy_standby_confirms_are_not_said_to_wait() {
         samples.set(samples.get() + 1);
         m.ledger.counts().acked > before + 400
     };
-    harness.until_true("400 writes more", judge).await;
-    println!("{} looks at the model, {} commits listed in all of them", samples.get(), listed.get());
+    harness.until_true("400 writes more", check).await;
+    println!("{} samples of the model, {} commits listed in all of them", samples.get(), listed.get());
     assert!(!harness.journal().contains("waits for 1 of s2"));
     harness.close().await;
 }
@@ -112,7 +112,7 @@ async fn standby_killed_behind_a_cut_is_not_reported_as_noticed() {
     harness.command("cut p s1").await;
     harness.command("kill s1").await;
     let text =
-        "s1 is killed: behind the cut p isn't told, and goes on counting it as connected until wal_sender_timeout";
+        "s1 is killed: behind the cut p isn't notified, and still counts it as connected until wal_sender_timeout";
     assert!(harness.journal().contains(text), "{}", harness.journal());
     assert_eq!(harness.psql("p", row).await, "streaming");
     // Where the close can be seen, it is reported correctly.

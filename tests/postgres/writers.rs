@@ -96,7 +96,7 @@ async fn a_killed_neighbour_and_a_lost_socket_leave_it_unknown() {
     lost.abort();
     assert!(lost.await.unwrap_err().is_cancelled());
     let still = p.control.sample().await.unwrap().waiting;
-    assert!(still.iter().any(|waiting| waiting.pid == pid), "the backend goes on waiting");
+    assert!(still.iter().any(|waiting| waiting.pid == pid), "the backend keeps waiting");
     p.control.set_rule("").await.unwrap();
     wait_for("the row", async || is_there(&p, 1).await.then_some(())).await;
     let (crashed, pid) = waiting_write(&lab, &p, 2).await;
@@ -135,7 +135,7 @@ async fn command_complete_reaches_a_terminated_waiter() {
 #[derive(Debug, Default)]
 struct WriterTotals {
     tried: BTreeSet<(u32, u64)>,
-    settled: BTreeMap<(u32, u64), Ack>,
+    completed: BTreeMap<(u32, u64), Ack>,
     waiting: Vec<(WriteId, u64)>,
     states: BTreeMap<u32, ClientState>,
     reported: Vec<String>,
@@ -145,16 +145,16 @@ struct WriterTotals {
 impl WriterTotals {
     fn take(&mut self, event: WriterEvent) {
         match event {
-            WriterEvent::PendingWrites { tried, completed: settled } => {
+            WriterEvent::PendingWrites { tried, completed } => {
                 for range in tried {
                     for seq in range.first..=range.last {
                         assert!(self.tried.insert((range.client, seq)), "tried twice");
                     }
                 }
-                for (range, ack) in settled {
+                for (range, ack) in completed {
                     for seq in range.first..=range.last {
-                        assert!(self.tried.contains(&(range.client, seq)), "settled before it was tried");
-                        assert_eq!(self.settled.insert((range.client, seq), ack), None, "settled twice");
+                        assert!(self.tried.contains(&(range.client, seq)), "completed before it was tried");
+                        assert_eq!(self.completed.insert((range.client, seq), ack), None, "completed twice");
                     }
                 }
             }
@@ -167,7 +167,7 @@ impl WriterTotals {
     }
 
     fn count(&self, ack: Ack) -> usize {
-        self.settled.values().filter(|a| **a == ack).count()
+        self.completed.values().filter(|a| **a == ack).count()
     }
 }
 
@@ -209,7 +209,7 @@ impl WriterHarness {
         });
         self.writers.stop().await;
         let seen = taking.await.unwrap();
-        assert_eq!(seen.tried.len(), seen.settled.len(), "after the end nothing is in flight");
+        assert_eq!(seen.tried.len(), seen.completed.len(), "after the end nothing is in flight");
         seen
     }
 }
@@ -230,24 +230,24 @@ async fn ledger_agrees_with_psql() {
     let p = lab.primary("p", &[]).await;
     let mut desk = WriterHarness::open(&lab);
     desk.writers.set(WriterConfig { level: CommitLevel::Off, ..plan(&p, 8) });
-    desk.until("5000 writes", |seen| seen.settled.len() > 5_000).await;
+    desk.until("5000 writes", |seen| seen.completed.len() > 5_000).await;
     desk.writers.set(WriterConfig { payload_bytes: 5_000, level: CommitLevel::Local, ..plan(&p, 3) });
     desk.until("5 clients gone", |seen| seen.states.values().filter(|s| **s == ClientState::Gone).count() == 5).await;
     // Wait until all have switched, or one that is still switching at the pause writes once more.
-    let changed = desk.seen.settled.len();
-    desk.until("writes at the new level", |seen| seen.settled.len() > changed + 100).await;
+    let changed = desk.seen.completed.len();
+    desk.until("writes at the new level", |seen| seen.completed.len() > changed + 100).await;
     desk.writers.set(WriterConfig { paused: true, ..plan(&p, 3) });
-    desk.until("quiet", |seen| seen.tried.len() == seen.settled.len()).await;
+    desk.until("quiet", |seen| seen.tried.len() == seen.completed.len()).await;
     let before = desk.seen.tried.len();
     desk.writers.burst(1);
     desk.writers.burst(10);
-    desk.until("11 more", |seen| seen.settled.len() >= before + 11).await;
+    desk.until("11 more", |seen| seen.completed.len() >= before + 11).await;
     desk.writers.set(WriterConfig { paused: true, ..plan(&p, 12) });
     desk.until("clients of new numbers", |seen| seen.states.get(&17) == Some(&ClientState::Connected)).await;
     // They come with the next pulse.
     desk.until("their latencies", |seen| seen.latencies > 5_000).await;
     let seen = desk.close().await;
-    assert_eq!(seen.settled.len(), before + 11);
+    assert_eq!(seen.completed.len(), before + 11);
     assert_eq!(seen.count(Ack::Acked), seen.tried.len());
     assert_ne!(p.psql("select count(*) from replab.writes where length(payload) = 5000"), "0");
     agrees(&p, &seen).await;
@@ -259,10 +259,10 @@ async fn killed_server_leaves_unknowns_and_counting_continues() {
     let mut p = lab.primary("p", &[]).await;
     let mut desk = WriterHarness::open(&lab);
     desk.writers.set(plan(&p, 4));
-    desk.until("writes", |seen| seen.settled.len() > 200).await;
+    desk.until("writes", |seen| seen.completed.len() > 200).await;
     p.kill();
     desk.until("refusals", |seen| seen.states.values().any(|s| matches!(s, ClientState::Refused(_)))).await;
-    let (at, port) = (desk.seen.settled.len(), p.address.port());
+    let (at, port) = (desk.seen.completed.len(), p.address.port());
     drop(p);
     wait_for("the end of the old server's children", async || {
         std::net::TcpListener::bind(("127.0.0.1", port)).ok().map(drop)
@@ -270,9 +270,9 @@ async fn killed_server_leaves_unknowns_and_counting_continues() {
     .await;
     let p = lab.launch_at("p", port);
     p.control.wait_until_ready(START).await.unwrap();
-    desk.until("writes after the restart", |seen| seen.settled.len() > at + 200).await;
+    desk.until("writes after the restart", |seen| seen.completed.len() > at + 200).await;
     let seen = desk.close().await;
-    let unknown: Vec<_> = seen.settled.iter().filter(|(_, ack)| **ack == Ack::Unknown).map(|(id, _)| *id).collect();
+    let unknown: Vec<_> = seen.completed.iter().filter(|(_, ack)| **ack == Ack::Unknown).map(|(id, _)| *id).collect();
     assert!((1..=8).contains(&unknown.len()), "{unknown:?}");
     assert_eq!(seen.count(Ack::Acked) + unknown.len(), seen.tried.len());
     let present: usize = p.psql("select count(*) from replab.writes").parse().unwrap();
@@ -293,7 +293,7 @@ async fn blocked_write_is_reported_and_retargeting_makes_it_unknown() {
     let mut desk = WriterHarness::open(&lab);
     desk.writers.set(plan(&p, 3));
     desk.until("waiting writes", |seen| seen.waiting.len() == 3 && seen.waiting[0].1 > 200).await;
-    assert_eq!(desk.seen.settled.len(), 0, "no class by time");
+    assert_eq!(desk.seen.completed.len(), 0, "no class by time");
     let began = Instant::now();
     desk.writers.set(WriterConfig { rate: Some(50.0), ..plan(&s1, 2) });
     desk.until("unknowns", |seen| seen.count(Ack::Unknown) == 3).await;
@@ -344,9 +344,9 @@ async fn nothing_is_lost_while_events_are_not_consumed() {
     wait_for("rows", async || (rows() > 100).then_some(())).await;
     // Ranges stay few, so the clients continue; what matters is that nothing is lost when the lab wakes up.
     let mut desk = WriterHarness { writers, events, seen: WriterTotals::default() };
-    desk.until("books", |seen| seen.settled.len() > 100).await;
+    desk.until("completed writes", |seen| seen.completed.len() > 100).await;
     desk.writers.set(WriterConfig { paused: true, ..plan(&p, 2) });
-    desk.until("quiet", |seen| seen.tried.len() == seen.settled.len()).await;
+    desk.until("quiet", |seen| seen.tried.len() == seen.completed.len()).await;
     agrees(&p, &desk.close().await).await;
 }
 

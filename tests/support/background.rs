@@ -26,9 +26,9 @@ impl BackgroundLab {
         let mut line = String::new();
         while !line.contains("nodes are up") {
             line.clear();
-            assert!(lines.read_line(&mut line).unwrap() > 0, "the lab beside did not come up");
+            assert!(lines.read_line(&mut line).unwrap() > 0, "the background lab did not start");
         }
-        // What else it says is read until it ends.
+        // Drain the remaining output until it exits.
         std::thread::spawn(move || drop(lines.read_to_end(&mut Vec::new())));
         let lab = env.labs_of(child.id()).into_iter().next().expect("a lab");
         Self { child, lab }

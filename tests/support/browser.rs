@@ -101,10 +101,10 @@ impl Browser {
     /// Presses the mouse at one share of an element's width, and lets it go at another.
     pub fn drag(&mut self, selector: &str, from: f64, to: f64) {
         let element = format!("document.querySelector({selector:?})");
-        let place =
+        let rect =
             self.eval(&format!("{element}.scrollIntoViewIfNeeded(), {element}.getBoundingClientRect().toJSON()"));
-        let [x, y, width, height] = ["x", "y", "width", "height"].map(|name| place[name].as_f64().expect(selector));
-        assert!(width > 0.0, "{selector} can't be seen");
+        let [x, y, width, height] = ["x", "y", "width", "height"].map(|name| rect[name].as_f64().expect(selector));
+        assert!(width > 0.0, "{selector} is not visible");
         for (kind, at) in [("mousePressed", from), ("mouseMoved", to), ("mouseReleased", to)] {
             let mouse =
                 json!({"type": kind, "x": x + width * at, "y": y + height / 2.0, "button": "left", "clickCount": 1});

@@ -58,7 +58,7 @@ impl EmptyEngine {
         let engine = Self { dir, kind: Arc::new(kind) };
         let listener = UnixListener::bind(engine.socket()).unwrap();
         let kind = Arc::clone(&engine.kind);
-        std::thread::spawn(move || listener.incoming().flatten().for_each(|way| drop(kind.serve(way))));
+        std::thread::spawn(move || listener.incoming().flatten().for_each(|stream| drop(kind.serve(stream))));
         engine
     }
 
@@ -123,7 +123,7 @@ fn forward(here: UnixStream, there: UnixStream) -> std::io::Result<()> {
     let back = (there.try_clone()?, here.try_clone()?);
     for (mut from, mut to) in [(here, there), back] {
         std::thread::spawn(move || {
-            // Closed by whichever end: then nothing more goes this way.
+            // Either end has closed: this direction is finished.
             let _ = std::io::copy(&mut from, &mut to);
             let _ = to.shutdown(Shutdown::Write);
         });

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 /// Forwarding delay in lossy mode.
 const DELAY: Duration = Duration::from_millis(100);
 
-/// Whether the other end is closed both ways.
+/// Whether the other end is closed in both directions.
 async fn is_closed(stream: &OwnedReadHalf) -> bool {
     stream.ready(Interest::WRITABLE).await.is_ok_and(Ready::is_write_closed)
 }
@@ -68,7 +68,7 @@ pub struct EngineProxy {
 impl EngineProxy {
     pub fn new(real: &Path) -> Self {
         Self {
-            dir: tempfile::tempdir().expect("a folder"),
+            dir: tempfile::tempdir().expect("a temporary directory"),
             real: real.to_owned(),
             open: None,
             hung: CancellationToken::new(),

@@ -83,7 +83,7 @@ impl Harness<DockerRuntime> {
         let (engine, image) = super::images::engine_or_skip(major).await?;
         let mut proxy = EngineProxy::new(engine.socket());
         proxy.open(true);
-        let through = Engine::at(&proxy.socket()).await.expect("the engine behind the way");
+        let through = Engine::at(&proxy.socket()).await.expect("the engine behind the proxy");
         Some((Self::on(through, image, (owner::new_lab_id(), RelayMode::Auto), topology, writer).await, proxy))
     }
 
@@ -105,7 +105,7 @@ impl Harness<DockerRuntime> {
         let (engine, image) = super::images::engine_or_skip(major).await?;
         let mut proxy = EngineProxy::new(engine.socket());
         let gate = proxy.open_gated();
-        let through = Engine::at(&proxy.socket()).await.expect("the engine behind the way");
+        let through = Engine::at(&proxy.socket()).await.expect("the engine behind the proxy");
         let lab = owner::new_lab_id();
         let walled = async {
             let firewall = Firewall::around(&lab).await;
@@ -159,7 +159,7 @@ impl<R: Runtime> Harness<R> {
             disk_floor: 0,
         };
         let mut harness = Self { session: LabSession::open(runtime, key, opening, recorder).unwrap(), env };
-        harness.until("the lab to live", |m| (m.shared.stage != LabStage::Starting).then_some(())).await;
+        harness.until("the lab to start", |m| (m.shared.stage != LabStage::Starting).then_some(())).await;
         assert_eq!(harness.session.lab.shared.stage, LabStage::Live);
         assert!(
             harness.model().nodes.iter().all(|n| n.seen.is_some()),
@@ -203,7 +203,7 @@ impl<R: Runtime> Harness<R> {
             if let Some(found) = probe(self.session.lab.first()) {
                 return found;
             }
-            assert!(Instant::now() < end, "waited in vain for {what}\n{}", self.journal());
+            assert!(Instant::now() < end, "timed out waiting for {what}\n{}", self.journal());
             tokio::select! {
                 _ = self.session.next() => {}
                 _ = clock.tick() => self.session.handle(Msg::Tick),
@@ -264,10 +264,10 @@ impl<R: Runtime> Harness<R> {
     pub async fn quiesce_writer(&mut self) {
         self.command("pause").await;
         self.sync_ledger().await;
-        self.until_true("no write under way", |m| m.ledger.counts().pending == 0).await;
+        self.until_true("no write in flight", |m| m.ledger.counts().pending == 0).await;
     }
 
-    /// What plain `psql` says of a node, in database `lab`. Without a node's commits waiting for any standby.
+    /// The output of plain `psql` on a node, in database `lab`. Its commits don't wait for a standby.
     pub async fn psql(&mut self, node: &str, sql: &str) -> String {
         match self.try_psql(node, sql).await {
             Ok(text) => text,
@@ -280,7 +280,7 @@ impl<R: Runtime> Harness<R> {
         self.psql_while(node, sql, |_| ()).await
     }
 
-    /// The same, looking at the lab meanwhile.
+    /// The same, inspecting the model meanwhile.
     pub async fn psql_while(&mut self, node: &str, sql: &str, inspect: impl FnMut(Model)) -> Result<String, String> {
         // A separately initialised server (the tests call it x) has no database of the lab's.
         self.psql_in(if node == "x" { "postgres" } else { "lab" }, node, sql, inspect).await
@@ -307,16 +307,16 @@ impl<R: Runtime> Harness<R> {
         good.map(|(node, output)| (node, String::from_utf8_lossy(&output.stdout).trim().to_owned())).collect()
     }
 
-    /// The same in a database of one's choice.
+    /// The same in the given database.
     pub async fn psql_in(
         &mut self,
         database: &str,
         node: &str,
         sql: &str,
-        look: impl FnMut(Model),
+        inspect: impl FnMut(Model),
     ) -> Result<String, String> {
         let mut psql = self.psql_for(database, node, sql).await?;
-        let output = self.during(psql.output(), look).await.map_err(|e| e.to_string())?;
+        let output = self.during(psql.output(), inspect).await.map_err(|e| e.to_string())?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
         if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
     }
@@ -427,7 +427,7 @@ impl<R: Runtime> Harness<R> {
     }
 }
 
-/// Tests on every backend: `everywhere! { writer; name ... ; name ... }`, each an `async fn name<R: Runtime>(stage: Stage<R>)`, on a primary
+/// Tests on every backend: `everywhere! { writer; name ... ; name ... }`, each an `async fn name<R: Runtime>(harness: Harness<R>)`, on a primary
 /// with two standbys and this writer. `cargo test` plays the first ones as processes. The extended suite plays all of them, on 17, 18 and 19, too.
 #[macro_export]
 macro_rules! everywhere {
@@ -437,44 +437,44 @@ macro_rules! everywhere {
     };
 }
 
-/// How both are written: the attribute is that of the tests as processes.
+/// Implements `everywhere!`. The attribute applies to the `as_processes` tests.
 #[macro_export]
 macro_rules! on_backends {
     (($processes:meta) $writer:expr; $($name:ident)*) => {$(
         mod $name {
             use super::*;
-            use $crate::support::harness::Stage;
+            use $crate::support::harness::Harness;
             use replab::model::nodes::topology::Topology;
 
             #[$processes]
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn as_processes() {
-                if let Some(stage) = Stage::of_processes(Topology::primary_with(2), $writer).await {
-                    super::$name(stage).await;
+                if let Some(harness) = Harness::of_processes(Topology::primary_with(2), $writer).await {
+                    super::$name(harness).await;
                 }
             }
 
             #[ignore = "long: the extended suite runs it"]
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn in_docker_17() {
-                if let Some(stage) = Stage::in_docker(17, Topology::primary_with(2), $writer).await {
-                    super::$name(stage).await;
+                if let Some(harness) = Harness::in_docker(17, Topology::primary_with(2), $writer).await {
+                    super::$name(harness).await;
                 }
             }
 
             #[ignore = "long: the extended suite runs it"]
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn in_docker_18() {
-                if let Some(stage) = Stage::in_docker(18, Topology::primary_with(2), $writer).await {
-                    super::$name(stage).await;
+                if let Some(harness) = Harness::in_docker(18, Topology::primary_with(2), $writer).await {
+                    super::$name(harness).await;
                 }
             }
 
             #[ignore = "long: the extended suite runs it"]
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn in_docker_19() {
-                if let Some(stage) = Stage::in_docker(19, Topology::primary_with(2), $writer).await {
-                    super::$name(stage).await;
+                if let Some(harness) = Harness::in_docker(19, Topology::primary_with(2), $writer).await {
+                    super::$name(harness).await;
                 }
             }
         }

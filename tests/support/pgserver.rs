@@ -126,7 +126,7 @@ impl Lab {
         self.node(name).join("private").join(file).to_str().unwrap().to_owned()
     }
 
-    /// A primary that runs and has the lab's passwords, and its control connection.
+    /// A running primary with the lab's passwords, and its control connection.
     pub async fn primary(&self, name: &str, lines: &[&str]) -> TestServer {
         let own: Vec<_> = lines.iter().map(|line| line.parse().unwrap()).collect();
         let files = conf::primary_files(&name.parse().unwrap(), &self.passwords, &[], &own);
@@ -165,14 +165,14 @@ impl Lab {
 
     /// Runs a job in a node's directories.
     pub fn job(&self, name: &str, job: &NodeJob) -> String {
-        let place = |text: &str| {
+        let expand = |text: &str| {
             let node = self.node(name);
             text.replace("{data}", node.join("data").to_str().unwrap())
                 .replace("{private}", node.join("private").to_str().unwrap())
         };
         let mut command = command(&self.bin.join(&job.program));
-        command.args(job.args.iter().map(|arg| place(arg)));
-        command.envs(job.env.iter().map(|(name, value)| (name, place(value))));
+        command.args(job.args.iter().map(|arg| expand(arg)));
+        command.envs(job.env.iter().map(|(name, value)| (name, expand(value))));
         run(command)
     }
 
@@ -389,7 +389,7 @@ pub async fn wait_for<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) 
         if let Some(found) = probe().await {
             return found;
         }
-        assert!(std::time::Instant::now() < end, "waited in vain for {what}");
+        assert!(std::time::Instant::now() < end, "timed out waiting for {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

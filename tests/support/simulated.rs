@@ -145,7 +145,7 @@ pub fn sample(role: Role, wal: u64) -> Sample {
     }
 }
 
-/// A primary at 100 with this rule, and nobody connected.
+/// A primary at 100 with this rule, and no standby connected.
 pub fn primary_with_rule(rule: &str) -> Sample {
     let mut sample = sample(Role::Primary, 100);
     rule.clone_into(&mut sample.settings.synchronous_standby_names);

@@ -47,7 +47,7 @@ struct TerminalState {
 /// Whether the terminal reads what the program writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reading {
-    GoesOn,
+    Active,
     /// It ends with what comes next.
     Ends,
     Stopped,
@@ -59,12 +59,12 @@ pub struct Terminal {
     keys: Option<Box<dyn Write + Send>>,
     seen: Arc<(Mutex<TerminalState>, Condvar)>,
     pid: u32,
-    /// Of one that is a shell's job: the file that tells the shell to let it continue.
-    go_on: Option<PathBuf>,
+    /// For a shell job: creating this file makes the shell resume it.
+    resume_file: Option<PathBuf>,
     exit: mpsc::Receiver<ExitStatus>,
     over: bool,
     /// What is typed before this belongs to what was typed last.
-    hands_free: Instant,
+    next_key_at: Instant,
 }
 
 fn colour(of: vt100::Color) -> Color {
@@ -95,11 +95,11 @@ impl Terminal {
     /// Starts the program as a shell job, so that it can be resumed after a stop.
     pub fn start_as_job(env: &TestEnv, words: &[&str], size: (u16, u16)) -> Self {
         let backend = env.backend.args();
-        let go_on = env.path().join("go-on");
+        let resume_file = env.path().join("resume");
         let mut command = CommandBuilder::new("bash");
         command.args(["-c", SHELL, "bash", env!("CARGO_BIN_EXE_replab")]);
         command.args(words.iter().copied().chain(backend.iter().map(String::as_str)));
-        command.env("GO_ON", &go_on);
+        command.env("RESUME_FILE", &resume_file);
         let mut terminal = Self::run(env, &[], command, size);
         let end = Instant::now() + DEADLINE;
         terminal.pid = loop {
@@ -110,7 +110,7 @@ impl Terminal {
             assert!(Instant::now() < end, "the shell has no job");
             std::thread::sleep(Duration::from_millis(5));
         };
-        terminal.go_on = Some(go_on);
+        terminal.resume_file = Some(resume_file);
         terminal
     }
 
@@ -129,7 +129,7 @@ impl Terminal {
     fn run(env: &TestEnv, more: &[(&str, &str)], mut command: CommandBuilder, (cols, rows): (u16, u16)) -> Self {
         let pair = native_pty_system().openpty(pty(rows, cols)).unwrap();
         command.cwd("/");
-        // What the terminal that the tests run in says of itself isn't said of this one.
+        // Don't inherit the variables that describe the terminal running the tests.
         command.env_remove("COLORTERM");
         for (name, value) in env.env() {
             command.env(name, value);
@@ -146,20 +146,20 @@ impl Terminal {
             parser: vt100::Parser::new_with_callbacks(height, width, 0, Clipboard::default()),
             ended: false,
             closing: false,
-            reading: Reading::GoesOn,
+            reading: Reading::Active,
         };
         let seen = Arc::new((Mutex::new(seen), Condvar::new()));
         read(pair.master.try_clone_reader().unwrap(), Arc::clone(&seen));
         let (text, exit) = mpsc::channel();
         std::thread::spawn(move || text.send(child.wait().unwrap()));
         let keys = pair.master.take_writer().unwrap();
-        let (master, keys, hands_free) = (Some(pair.master), Some(keys), Instant::now());
-        Self { master, keys, seen, pid, go_on: None, exit, over: false, hands_free }
+        let (master, keys, next_key_at) = (Some(pair.master), Some(keys), Instant::now());
+        Self { master, keys, seen, pid, resume_file: None, exit, over: false, next_key_at }
     }
 
     /// Resumes a stopped shell job, as `fg` does.
     pub fn resume(&self) {
-        std::fs::write(self.go_on.as_ref().expect("a job of a shell"), "").unwrap();
+        std::fs::write(self.resume_file.as_ref().expect("a job of a shell"), "").unwrap();
     }
 
     pub fn pid(&self) -> u32 {
@@ -258,7 +258,7 @@ impl Terminal {
             let text = seen.parser.screen().contents();
             assert!(!seen.ended, "the program ended before {what}:\n{text}");
             let left = end.saturating_duration_since(Instant::now());
-            assert!(!left.is_zero(), "waited in vain for {what}:\n{text}");
+            assert!(!left.is_zero(), "timed out waiting for {what}:\n{text}");
             seen = self.seen.1.wait_timeout(seen, left).unwrap_or_else(PoisonError::into_inner).0;
         }
     }
@@ -278,12 +278,12 @@ impl Terminal {
     /// Types; all of it at once, so that several keys that type something are text.
     pub fn keys(&mut self, text: &str) {
         // A user doesn't press a key in the twentieth of a second after an escape, nor after having pasted something.
-        std::thread::sleep(self.hands_free.saturating_duration_since(Instant::now()));
+        std::thread::sleep(self.next_key_at.saturating_duration_since(Instant::now()));
         let keys = self.keys.as_mut().unwrap();
         keys.write_all(text.as_bytes()).and_then(|()| keys.flush()).unwrap();
         let is_key = text.chars().count() == 1 && text != "\x1b";
         // Two keys at once are no keys for the program, but pasted text.
-        self.hands_free = Instant::now() + Duration::from_millis(if is_key { 60 } else { 200 });
+        self.next_key_at = Instant::now() + Duration::from_millis(if is_key { 60 } else { 200 });
     }
 
     /// Gives a command at the `:` prompt, and waits until the prompt has gone.
@@ -315,10 +315,10 @@ impl Terminal {
         let mut tty = OpenOptions::new().write(true).custom_flags(flags).open(name).unwrap();
         self.seen().reading = Reading::Ends;
         let end = Instant::now() + DEADLINE;
-        let room = Timespec { tv_sec: 0, tv_nsec: 200_000_000 };
+        let poll_timeout = Timespec { tv_sec: 0, tv_nsec: 200_000_000 };
         // The first of these the reader still takes.
         while self.seen().reading != Reading::Stopped
-            || poll(&mut [PollFd::new(&tty, PollFlags::OUT)], Some(&room)).unwrap() > 0
+            || poll(&mut [PollFd::new(&tty, PollFlags::OUT)], Some(&poll_timeout)).unwrap() > 0
         {
             assert!(Instant::now() < end, "the terminal is never full");
             drop(tty.write(&[0; 256]));
@@ -327,7 +327,7 @@ impl Terminal {
 
     /// It reads again.
     pub fn resume_reading(&self) {
-        self.seen().reading = Reading::GoesOn;
+        self.seen().reading = Reading::Active;
         self.seen.1.notify_all();
     }
 
@@ -370,7 +370,7 @@ impl Terminal {
         let mut seen = self.seen();
         while !seen.ended {
             let left = end.saturating_duration_since(Instant::now());
-            assert!(!left.is_zero(), "somebody still holds the terminal");
+            assert!(!left.is_zero(), "a process still holds the terminal");
             seen = self.seen.1.wait_timeout(seen, left).unwrap_or_else(PoisonError::into_inner).0;
         }
     }
@@ -412,8 +412,8 @@ const SHELL: &str = r#"set -m
 "$@"
 status=$?
 while [ $status = 147 ] || [ $status = 148 ]; do
-    while [ ! -e "$GO_ON" ] && kill -0 %1 2>/dev/null; do sleep 0.05; done
-    rm -f "$GO_ON"
+    while [ ! -e "$RESUME_FILE" ] && kill -0 %1 2>/dev/null; do sleep 0.05; done
+    rm -f "$RESUME_FILE"
     fg %1 >/dev/null
     status=$?
 done

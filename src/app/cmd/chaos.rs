@@ -143,7 +143,7 @@ struct ChaosRun<'a, R: Runtime> {
     report: ChaosReport,
     /// When the last command ended.
     idle_since: Instant,
-    /// This round's repairs in progress: their index in the round's `mends`, and their operations.
+    /// This round's repairs in progress: their index in the round's `repairs`, and their operations.
     pending_repairs: Vec<(usize, Vec<OpId>)>,
     /// The first journal entry of this round.
     first_entry: usize,

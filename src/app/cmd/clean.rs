@@ -12,12 +12,12 @@ use crate::app::{files, paths, socket};
 use crate::cli::{CleanArgs, GlobalOptions, UsageError, exit};
 use crate::model::safe_text;
 use crate::runtime::docker::{self, Engine};
-use crate::runtime::process::clean as folders;
+use crate::runtime::process::clean as process_clean;
 use crate::runtime::{Leftover, RuntimeError, owner};
 
 /// The resources that labs left or still use, on the engine (if reachable) and on disk.
 pub async fn leftovers(engine: Option<&Engine>) -> Result<Vec<Leftover>> {
-    let mut found = folders::leftovers(&paths::dirs()?);
+    let mut found = process_clean::leftovers(&paths::dirs()?);
     found.extend(socket::leftovers(&paths::sockets()?));
     found.extend(docker::abandoned_builds());
     found.extend(docker::abandoned_forwards());
@@ -173,7 +173,7 @@ async fn remove(engine: Option<&Engine>, left: &Leftover) -> Result<(), RuntimeE
         (docker::FORWARD, _) => docker::remove_forward(left),
         (docker::BUILD, _) => docker::remove_build(left),
         (_, Some(engine)) if !left.id.starts_with('/') => docker::remove(engine, left).await,
-        _ => folders::remove(left),
+        _ => process_clean::remove(left),
     }
 }
 

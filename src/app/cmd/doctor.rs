@@ -230,7 +230,6 @@ fn process_preview(required: &Requirements<'_>, problems: Option<RuntimeError>) 
     Ok(RuntimePreview { machine, problems: problems.into_iter().chain(more).collect(), usable })
 }
 
-/// `replab image build`.
 pub async fn build_image(common: &GlobalOptions) -> Result<u8> {
     let engine = Engine::connect().await?;
     let choice = Requirements::of(common, RuntimeNeeds::default())?.image();

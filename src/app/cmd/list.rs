@@ -121,7 +121,7 @@ fn shipped_recordings() -> impl Iterator<Item = MenuEntry> {
 
 /// A menu of the shipped recordings, for a machine that has no others.
 pub fn recordings_menu() -> StartMenu {
-    let machine = "no recordings of your own yet; these are built in".to_owned();
+    let machine = "no recordings yet; these are built in".to_owned();
     StartMenu { entries: shipped_recordings().collect(), machine, ..StartMenu::default() }
 }
 

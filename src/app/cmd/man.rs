@@ -9,7 +9,6 @@ use color_eyre::eyre::Result;
 use crate::app::print::print;
 use crate::cli::{Cli, exit};
 
-/// `replab completions`.
 pub fn print_completions(shell: clap_complete::Shell) -> Result<u8> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "replab", &mut script);
@@ -17,7 +16,6 @@ pub fn print_completions(shell: clap_complete::Shell) -> Result<u8> {
     Ok(exit::OK)
 }
 
-/// `replab man`.
 pub fn print_page() -> Result<u8> {
     let definition = Cli::command();
     let mut page = Vec::new();

@@ -81,7 +81,7 @@ fn newest() -> Result<Recording> {
     }
     let ((lesson, bytes), numbers) = (SHIPPED[0], shipped_numbers());
     print::print_message(&format!(
-        "no recordings of your own yet: showing the built-in recording of {lesson} (choose from {numbers}: replab replay NUMBER)"
+        "no recordings yet: showing the built-in recording of {lesson} (choose from {numbers}: replab replay NUMBER)"
     ))?;
     open(lesson, None, bytes.to_vec())
 }

@@ -136,7 +136,7 @@ impl Examiner<'_> {
         if roles.is_standby {
             self.cluster.execute(HandoverCommand::Promote(roles.new.clone())).await?;
             for other in standbys_of(&self.cluster.lab(), &roles.old) {
-                // One that was ahead can't follow. It still answers reads, and `mend` rejoins it.
+                // One that was ahead can't follow. It still answers reads, and `repair` rejoins it.
                 let follow = MemberCommand::Follow { standby: other.name.clone(), upstream: roles.new.clone() };
                 drop(self.cluster.try_execute(follow).await);
             }

@@ -22,7 +22,7 @@ pub(in crate::app) fn page(title: &str, summary: &str, body: Markup) -> String {
     page.finish()
 }
 
-/// The player of a recording. `film` is compressed.
+/// The player of a recording. `animation` is compressed.
 pub(super) fn recorded(stops: &[PausePoint], animation: &str) -> Markup {
     let mut page = Markup::default();
     player_and_text(&mut page, stops);

@@ -2,39 +2,39 @@
 (() => {
   const SILENCE_MS = 7000;
   const base = "/" + location.pathname.split("/")[1];
-  const film = { frames: [], stops: [], marks: [], figures: [] };
+  const animation = { frames: [], stops: [], marks: [], metrics: [] };
   // A random ID: it allows changing a vote without identifying the voter.
-  let who = crypto.getRandomValues(new Uint32Array(1))[0];
+  let viewerId = crypto.getRandomValues(new Uint32Array(1))[0];
   try {
-    who = Number((sessionStorage.who ??= who));
+    viewerId = Number((sessionStorage.who ??= viewerId));
   } catch {
     // Without storage, a reloaded page counts as a new viewer.
   }
-  let [plays, events, watchdog, drawing] = [];
-  let [next, trouble, isNow, shown] = [0, "", true, ""];
+  let [playback, events, watchdog, redrawTimer] = [];
+  let [next, problem, isNow, shown] = [0, "", true, ""];
 
-  const state = () => {
-    const words = trouble || (isNow ? "● Live" : "Viewing the past. The lab is still running.");
-    if ($("state").textContent !== words) $("state").textContent = words;
+  const renderState = () => {
+    const label = problem || (isNow ? "● Live" : "Viewing the past. The lab is still running.");
+    if ($("state").textContent !== label) $("state").textContent = label;
     $("now").hidden = isNow;
   };
   // Messages are sent in order, and each is retried until it arrives.
   let sent = Promise.resolve();
-  const send = (says) => {
-    const post = () => fetch(base + "/say", { method: "POST", body: JSON.stringify({ who, says }) })
-      .catch(() => new Promise((go) => setTimeout(go, 1000)).then(post));
+  const send = (message) => {
+    const post = () => fetch(base + "/say", { method: "POST", body: JSON.stringify({ who: viewerId, says: message }) })
+      .catch(() => new Promise((resolve) => setTimeout(resolve, 1000)).then(post));
     sent = sent.then(post);
   };
   let step = 0;
   const live = {
     answered: (step, choice) => send({ vote: { step, choice } }),
     moved: (frame, text) => {
-      [isNow, step] = [frame === film.frames.length - 1, Number(text?.dataset.step ?? 0)];
-      const figures = film.figures[frame] ?? [];
+      [isNow, step] = [frame === animation.frames.length - 1, Number(text?.dataset.step ?? 0)];
+      const metrics = animation.metrics[frame] ?? [];
       const item = (textContent) => Object.assign(document.createElement("li"), { textContent });
       const list = text?.querySelector(".figures");
-      if (list && list.textContent !== figures.join("")) list.replaceChildren(...figures.map(item));
-      state();
+      if (list && list.textContent !== metrics.join("")) list.replaceChildren(...metrics.map(item));
+      renderState();
     },
   };
   $("stuck").addEventListener("click", () => {
@@ -43,14 +43,14 @@
     send({ stuck: isStuck ? step : null });
   });
 
-  const take = (event) => {
-    trouble = event.frame ? "" : "The presenter has no lab open.";
+  const handleEvent = (event) => {
+    problem = event.frame ? "" : "The presenter has no lab open.";
     if (!event.frame) return;
-    if (event.lab && plays && event.lab.number !== film.number) return location.reload();
-    if (event.lab && !plays) {
-      Object.assign(film, event.lab);
-      document.querySelector("h1").textContent = film.title;
-      plays = player(film, live);
+    if (event.lab && playback && event.lab.number !== animation.number) return location.reload();
+    if (event.lab && !playback) {
+      Object.assign(animation, event.lab);
+      document.querySelector("h1").textContent = animation.title;
+      playback = player(animation, live);
       send({ stuck: null });
     }
     if (event.looks) paint(event.looks);
@@ -58,32 +58,32 @@
       // The lab has escaped all user-written text.
       $("end").insertAdjacentHTML("beforebegin", (shown = event.text));
       $("end").previousElementSibling.hidden = true;
-      film.stops.push(film.frames.length);
+      animation.stops.push(animation.frames.length);
     }
-    for (const mark of event.marks ?? []) film.marks.push([film.frames.length, ...mark]);
-    film.frames.push(event.frame);
-    film.figures.push(event.figures);
-    film.asks = event.asks;
-    const calm = matchMedia("(prefers-reduced-motion: reduce)").matches;
-    drawing ??= setTimeout(() => { drawing = undefined; plays.grown(); }, calm ? 1000 : 30);
+    for (const mark of event.marks ?? []) animation.marks.push([animation.frames.length, ...mark]);
+    animation.frames.push(event.frame);
+    animation.metrics.push(event.figures);
+    animation.asks = event.asks;
+    const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)").matches;
+    redrawTimer ??= setTimeout(() => { redrawTimer = undefined; playback.refresh(); }, reducedMotion ? 1000 : 30);
   };
-  const lost = () => {
+  const onDisconnect = () => {
     events.close();
-    trouble = "No connection to the presenter. Trying again.";
-    state();
+    problem = "No connection to the presenter. Trying again.";
+    renderState();
     clearTimeout(watchdog);
     watchdog = setTimeout(connect, 1000);
   };
   const connect = () => {
     events = new EventSource(`${base}/events/${next}`);
-    watchdog = setTimeout(lost, SILENCE_MS);
-    events.onerror = lost;
+    watchdog = setTimeout(onDisconnect, SILENCE_MS);
+    events.onerror = onDisconnect;
     events.onmessage = (message) => {
       clearTimeout(watchdog);
-      watchdog = setTimeout(lost, SILENCE_MS);
+      watchdog = setTimeout(onDisconnect, SILENCE_MS);
       if (message.lastEventId) next = Number(message.lastEventId) + 1;
-      take(JSON.parse(message.data));
-      state();
+      handleEvent(JSON.parse(message.data));
+      renderState();
     };
   };
   connect();

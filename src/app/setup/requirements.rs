@@ -77,7 +77,6 @@ impl<'a> Requirements<'a> {
         self.common.pg_bin.as_deref()
     }
 
-    /// The acceptable versions.
     pub fn versions(&self) -> VersionRequirement {
         VersionRequirement { exact: self.common.postgres, minimum: self.needs.min_version }
     }

@@ -163,7 +163,7 @@ impl Site {
         let (head, body) = request.into_parts();
         let host = head.headers.get(header::HOST).and_then(|host| host_and_port(host.to_str().ok()?));
         if host.is_none_or(|(host, _)| host != self.host) {
-            return plain(StatusCode::MISDIRECTED_REQUEST, "Use the address that the presenter shows.");
+            return text_response(StatusCode::MISDIRECTED_REQUEST, "Use the address that the presenter shows.");
         }
         let path: Vec<&str> = head.uri.path().trim_matches('/').split('/').collect();
         if let Some(refusal) = self.refusal(path[0], from) {
@@ -183,11 +183,11 @@ impl Site {
                 let body = Limited::new(body, BUFFER_BYTES).collect().await.ok();
                 let message = body.and_then(|body| serde_json::from_slice(&body.to_bytes()).ok());
                 match message.and_then(|message| locked(&self.audience).receive(message)) {
-                    Some(respond) => plain(StatusCode::OK, &respond),
-                    None => plain(StatusCode::BAD_REQUEST, "That message can't be accepted now."),
+                    Some(respond) => text_response(StatusCode::OK, &respond),
+                    None => text_response(StatusCode::BAD_REQUEST, "That message can't be accepted now."),
                 }
             }
-            _ => plain(StatusCode::NOT_FOUND, "There is no such page."),
+            _ => text_response(StatusCode::NOT_FOUND, "There is no such page."),
         }
     }
 
@@ -195,7 +195,10 @@ impl Site {
         let mut guesses = locked(&self.guesses);
         guesses.retain(|_, (_, since)| since.elapsed() < GUESS_LIMIT.1);
         if guesses.get(&from).is_some_and(|(wrong, _)| wrong.len() >= GUESS_LIMIT.0) {
-            return Some(plain(StatusCode::TOO_MANY_REQUESTS, "Too many wrong access codes. Try again in a minute."));
+            return Some(text_response(
+                StatusCode::TOO_MANY_REQUESTS,
+                "Too many wrong access codes. Try again in a minute.",
+            ));
         }
         if code.eq_ignore_ascii_case(&self.access_code) {
             return None;
@@ -204,11 +207,14 @@ impl Site {
         if code.len() == self.access_code.len() {
             guesses.entry(from).or_insert_with(|| (HashSet::new(), Instant::now())).0.insert(code.to_owned());
         }
-        Some(plain(StatusCode::NOT_FOUND, "The address must end with the access code that the presenter shows."))
+        Some(text_response(
+            StatusCode::NOT_FOUND,
+            "The address must end with the access code that the presenter shows.",
+        ))
     }
 }
 
-fn plain(status: StatusCode, text: &str) -> Response<Body> {
+fn text_response(status: StatusCode, text: &str) -> Response<Body> {
     let mut response = response("text/plain; charset=utf-8", Full::from(text.to_owned()).boxed_unsync());
     *response.status_mut() = status;
     response

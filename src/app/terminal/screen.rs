@@ -177,7 +177,7 @@ fn set_up_terminal(tty: &Tty) -> io::Result<()> {
     execute!(tty.clone(), EnterAlternateScreen, EnableMouseCapture, EnableBracketedPaste)
 }
 
-/// Restores the terminal, continuing past errors. `said` goes into the same write: a stalled terminal may have no buffer space for another.
+/// Restores the terminal, continuing past errors. `message` goes into the same write: a stalled terminal may have no buffer space for another.
 fn restore_terminal(tty: &Tty, message: &str) {
     let mut last = Vec::new();
     // The last frame may have been cut off before its colours were reset.

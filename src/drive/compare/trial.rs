@@ -66,7 +66,7 @@ pub async fn run(
     Ok(vec![
         (ComparisonColumn::Median, commits.median),
         (ComparisonColumn::Lost, trial.lost(&answered).await?),
-        (ComparisonColumn::WithoutOne, trial.without_one().await?),
+        (ComparisonColumn::WithoutOne, trial.commit_rate_without_first_replica().await?),
         (ComparisonColumn::Unseen, unseen),
         (ComparisonColumn::Rate, commits.per_second),
         (ComparisonColumn::Slowest, commits.p99),
@@ -112,7 +112,7 @@ impl<R: Power> RuleTrial<'_, R> {
     }
 
     /// Commits per second while the first replica is away and the others are back.
-    async fn without_one(&self) -> Result<f64> {
+    async fn commit_rate_without_first_replica(&self) -> Result<f64> {
         let (away, others) = self.replicas.split_at(1);
         self.cut(others, false);
         self.wait_for_streaming(others).await?;

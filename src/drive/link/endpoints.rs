@@ -18,7 +18,6 @@ use crate::runtime::Nodes;
 /// What an address leads to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Endpoint {
-    /// The current primary.
     Primary,
     /// A standby that answers.
     Standby,

@@ -83,7 +83,7 @@ impl NetworkConditions {
         let mut moved = self.clone();
         moved.regions.move_clients(node, region);
         let lanes = [(LinkEnd::Client, LinkEnd::Node(node.clone())), (LinkEnd::Node(node.clone()), LinkEnd::Client)];
-        let borders: Vec<_> = self.regions.cut_off(&self.faults).into_iter().flat_map(|(places, _)| places).collect();
+        let borders: Vec<_> = self.regions.cut_off(&self.faults).into_iter().flat_map(|(regions, _)| regions).collect();
         if !borders.is_empty() {
             // A region that is cut off is cut at its border: these clients may cross it where the writers don't, and the other way round.
             moved.faults.heal(&lanes);

@@ -35,7 +35,6 @@ const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
 /// A standby has replayed all of its own WAL when its position is unchanged for this long.
 const QUIET_PERIOD: Duration = Duration::from_millis(50);
 
-/// The arguments of `rejoin`.
 #[derive(Clone, Copy)]
 pub struct Rejoin<'a> {
     pub node: &'a NodeName,
@@ -310,10 +309,10 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
         let had = if self.damage.is_none() { RemainingData::Intact } else { RemainingData::Nothing };
         let (detour, has) = match (found, divergence, method) {
             (_, _, Some(RejoinMethod::Rebuild)) => (None, had),
-            (Err(why), _, Some(RejoinMethod::Rewind)) => return Err(self.stays_down(why)),
+            (Err(why), _, Some(RejoinMethod::Rewind)) => return Err(self.stays_down_error(why)),
             (Err(why), _, None) => (Some(why.clone()), had),
             // Where the histories diverged is unknown: neither streaming nor pg_rewind can be trusted.
-            (_, Err(why), Some(RejoinMethod::Rewind)) => return Err(self.stays_down(&why)),
+            (_, Err(why), Some(RejoinMethod::Rewind)) => return Err(self.stays_down_error(&why)),
             (_, Err(why), None) => (Some(why), had),
             (Ok(found), Ok(divergence), method) => {
                 let diverged = match divergence {
@@ -326,7 +325,7 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
                     Ok(()) => return Ok((route, None)),
                     Err(why) if method == Some(RejoinMethod::Rewind) => {
                         let rows = ledger::count(&found.only);
-                        return Err(self.stays_down(&format!("{rows} rows were only there; {why}")));
+                        return Err(self.stays_down_error(&format!("{rows} rows were only there; {why}")));
                     }
                     Err(Failure(why)) => {
                         (Some(why), if diverged { RemainingData::Changed } else { RemainingData::Intact })
@@ -338,7 +337,7 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
         Ok((RejoinedBy::Rebuilt, detour))
     }
 
-    fn stays_down(&self, why: &str) -> Failure {
+    fn stays_down_error(&self, why: &str) -> Failure {
         Failure(format!("{why}; {0} stays down, `rejoin {0} rebuild` rebuilds it", self.node))
     }
 

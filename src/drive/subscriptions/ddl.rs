@@ -54,7 +54,7 @@ impl<R: Nodes> Ddl<'_, R> {
             self.drain().await?;
             Ok(incompatible_tables(first, &after))
         };
-        let broken = tried.await.map_err(unchanged)?;
+        let broken = tried.await.map_err(note_nothing_changed)?;
         coordinated_commit::commit(self, &broken).await?;
         let published = self.publish_tables(&before).await;
         coordinated_commit::unblock_writes(self, &broken).await?;
@@ -172,7 +172,7 @@ async fn wait_if_locked(why: Failure, started: Instant) -> Result<()> {
     Ok(())
 }
 
-fn unchanged(why: Failure) -> Failure {
+fn note_nothing_changed(why: Failure) -> Failure {
     Failure(format!("nothing was changed: {why}"))
 }
 

@@ -74,7 +74,7 @@ pub fn pluralize(n: u64, thing: &str) -> String {
     format!("{thing}{}", if n == 1 { "" } else { "s" })
 }
 
-/// `1 session`, `2 sessions`. `ui::figures::plural` also puts commas into the number.
+/// `1 session`, `2 sessions`. `ui::metrics::plural` also puts commas into the number.
 pub fn plural(n: u64, thing: &str) -> String {
     format!("{n} {}", pluralize(n, thing))
 }

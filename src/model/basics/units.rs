@@ -15,15 +15,12 @@ pub const TIMES: &Units =
 /// What a value measures, for its units and error messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Dimension {
-    /// A count.
     Count,
-    /// Bytes.
     Bytes,
     /// A time, kept in milliseconds.
     Time,
     /// A word.
     Text,
-    /// Lines of text.
     Lines,
 }
 

@@ -35,9 +35,9 @@ impl Command {
                 Self::Member(MemberCommand::Add { name: other, from: source }),
             ) => name == other && from.as_ref().zip(source.as_ref()).is_none_or(|(a, b)| a == b),
             (
-                Self::Member(MemberCommand::Rejoin { node, method: way }),
-                Self::Member(MemberCommand::Rejoin { node: other, method: by }),
-            ) => node == other && (way.is_none() || way == by),
+                Self::Member(MemberCommand::Rejoin { node, method }),
+                Self::Member(MemberCommand::Rejoin { node: other, method: other_method }),
+            ) => node == other && (method.is_none() || method == other_method),
             (Self::SharedRows(a), Self::SharedRows(b)) => a.is_equivalent(b),
             _ => wanted == given,
         }

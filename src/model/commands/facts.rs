@@ -22,7 +22,6 @@ pub enum ProcessEffect {
 /// What a command does to the role of the primary.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PrimaryEffect {
-    /// Nothing.
     #[default]
     Unchanged,
     /// Meanwhile the primary may be down, or another one may come up, so the failure detector doesn't count.
@@ -34,7 +33,6 @@ pub enum PrimaryEffect {
 /// The nodes that a fact is about.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum NodeScope {
-    /// None.
     #[default]
     NoNodes,
     /// Those that the command names.
@@ -43,7 +41,6 @@ pub enum NodeScope {
     TargetAndUpstream,
     /// The node whose processes the command changes, and the primary.
     TargetAndPrimary,
-    /// Every node.
     AllNodes,
 }
 

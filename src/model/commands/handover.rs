@@ -371,7 +371,7 @@ fn same_timeline_number<'a>(model: Model<'a>, node: &NodeName) -> Option<&'a Nod
 }
 
 fn describe_handover(model: Model, taken: &HandoverResult) -> (Tone, String) {
-    let name = model.primary.as_ref().map_or("nobody", NodeName::as_str);
+    let name = model.primary.as_ref().map_or("no node", NodeName::as_str);
     let fork = taken.fork.map_or(String::new(), |lsn| format!(", forked off at {lsn}"));
     let (tone, rule) = match (taken.names.as_str(), previous_rule(model)) {
         ("", Some(rule)) => {

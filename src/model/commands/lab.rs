@@ -29,7 +29,6 @@ pub struct Sql {
     pub node: NodeName,
     /// The persistent session that runs it; None for a connection of its own.
     pub session: Option<NodeName>,
-    /// The statements.
     pub text: String,
 }
 

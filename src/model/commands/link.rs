@@ -13,7 +13,6 @@ use crate::model::network::links::{self, DirectionFaults, LinkEnd, LinkFaultKind
 use crate::model::nodes::sample::NodeState;
 use crate::model::{Model, ModelMut, Node, NodeName};
 
-/// A command about links.
 #[derive(Clone, Debug, PartialEq)]
 pub enum LinkCommand {
     Inject(LinkFaultKind, LinkSelector),
@@ -185,7 +184,7 @@ fn validate_heal(model: Model, which: &LinkSelector) -> Admission {
 }
 
 fn describe_fault(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> String {
-    let (what, amount, when) = (which.describe(), kind.amount(), once_healed(model, which));
+    let (what, amount, when) = (which.describe(), kind.amount(), describe_deferred_effect(model, which));
     match (kind, which) {
         (LinkFaultKind::Cut, LinkSelector::Of(end)) => {
             format!("{end} is isolated: {what} is cut, silently; no node is notified")
@@ -229,7 +228,7 @@ fn listed(links: &[&(LinkEnd, LinkEnd)]) -> String {
 }
 
 /// When a delay or limit will show, if some of the links are cut.
-fn once_healed(model: Model, which: &LinkSelector) -> String {
+fn describe_deferred_effect(model: Model, which: &LinkSelector) -> String {
     let all = links(model, which);
     let cut: Vec<&(LinkEnd, LinkEnd)> = all.iter().filter(|(a, b)| model.shared.links.is_cut(a, b)).collect();
     match cut.len() {

@@ -28,7 +28,7 @@ pub struct Op {
     pub deferred: bool,
     /// The number of its group.
     pub group: usize,
-    /// Whether the journal has said why it takes long.
+    /// Whether the journal has reported why it is slow.
     pub explained: bool,
     /// The journal entry that reports its start.
     pub entry: Option<usize>,

@@ -15,7 +15,6 @@ use crate::model::{Model, ModelMut};
 /// The longest round trip, in microseconds: by satellite it takes 600 ms.
 pub const MAX_ROUND_TRIP_US: u64 = 2_000_000;
 
-/// A command about regions.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RegionCommand {
     Region(RegionAction, RegionName),
@@ -40,10 +39,10 @@ use RegionCommand as C;
 spellings! {
     RegionCommand;
     "region" "cut | heal | down | up REGION" "cut: nothing passes between the region and others. heal: remove all faults of these links. down: kill all servers there. up: start them":
-        ["cut" place] => Region(RegionAction::Cut, place);
-        ["heal" place] => Region(RegionAction::Heal, place);
-        ["down" place] => Region(RegionAction::Down, place);
-        ["up" place] => Region(RegionAction::Up, place);
+        ["cut" region] => Region(RegionAction::Cut, region);
+        ["heal" region] => Region(RegionAction::Heal, region);
+        ["down" region] => Region(RegionAction::Down, region);
+        ["up" region] => Region(RegionAction::Up, region);
     "distance" "REGION REGION TIME" "set the round-trip time between two regions (80ms: 40 ms each way)" by distance:
     display {
         Self::Distance { between: [a, b], round_trip_us } => ("distance {a} {b} {}", format_exact(*round_trip_us, TIMES)),

@@ -6,23 +6,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::NodeName;
 
-/// One step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ExactStep {
     /// SQL, as it is sent.
     Sql {
         /// The node that runs it.
         node: NodeName,
-        /// The statement.
         text: String,
     },
     /// A file in a node's data directory gets these lines; without lines it is an empty file.
     File {
-        /// The node.
         node: NodeName,
         /// The file's name in the data directory.
         path: String,
-        /// The lines.
         lines: Vec<String>,
     },
     /// A program of PostgreSQL.

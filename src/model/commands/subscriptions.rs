@@ -13,7 +13,6 @@ use crate::model::primaries::shared_rows::ConflictPolicy;
 use crate::model::primaries::subscriptions::{ResolvedSubscription, SubscriptionState, SubscriptionStatus};
 use crate::model::{Lsn, Model, ModelMut, NodeName};
 
-/// A command about subscriptions.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SubscriptionCommand {
     Reconnect,
@@ -46,7 +45,7 @@ spellings! {
         ["on"] => DisableOnError(true);
         ["off"] => DisableOnError(false);
     "conflict-policy" "last-writer | first-writer | owners | off" "resolve conflicts on shared rows with triggers; owners: only the group that created a row may change it; off: PostgreSQL's default":
-        [(settling..)] => ConflictPolicy(settling);
+        [(policy..)] => ConflictPolicy(policy);
 }
 
 impl C {
@@ -324,7 +323,7 @@ fn blocked_subscription<'a>(
     match (status.state, status.stuck_at) {
         (SubscriptionState::Failing | SubscriptionState::Disabled, Some(end)) => Ok((status, end)),
         (SubscriptionState::Failing | SubscriptionState::Disabled, None) => {
-            Err(format!("the log of {} has not said yet which transaction it can't apply", status.subscriber))
+            Err(format!("the log of {} does not show yet which transaction it can't apply", status.subscriber))
         }
         _ => Err(format!("{to} applies what {from} writes: there is nothing to skip")),
     }

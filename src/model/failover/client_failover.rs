@@ -23,13 +23,13 @@ pub fn move_clients(lab: &mut Lab) -> Vec<Effect> {
     }
     let mut has_changed = false;
     for number in 0..lab.count() {
-        let guests = guests(lab, lab.nth(number));
+        let guests = guest_clients(lab, lab.nth(number));
         has_changed |= std::mem::replace(&mut lab.groups[number].writer.guests, guests) != guests;
     }
     lab.for_each_group(|group| if has_changed { vec![Effect::Writer(group.writer.plan.clone())] } else { Vec::new() })
 }
 
-fn guests(lab: &Lab, host: Model) -> Option<GuestClients> {
+fn guest_clients(lab: &Lab, host: Model) -> Option<GuestClients> {
     let guests = lab.iter().filter(|guest| guest.writer.away.is_some() && guest.writer.away == host.group_name);
     let plans = guests.map(|guest| &guest.group.writer.plan).filter(|plan| !plan.paused && plan.clients > 0);
     plans

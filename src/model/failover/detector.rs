@@ -18,7 +18,6 @@ const TIMEOUT_MS: u64 = 3_000;
 /// If the detector wasn't evaluated for this long, replab itself was stalled, so missed probes prove nothing.
 const STALL_THRESHOLD_MS: u64 = 500;
 
-/// Settings of automatic failover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AutoFailover {
     /// Silence for this long counts as death.

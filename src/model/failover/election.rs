@@ -50,7 +50,6 @@ pub enum ElectionResult {
         /// The listed standbys that didn't.
         missing_standbys: Vec<String>,
     },
-    /// There is no standby.
     NoStandby,
 }
 
@@ -154,7 +153,7 @@ mod tests {
             ElectionResult::Wait { have, need, missing_standbys } => {
                 format!("{have} of {need}, waits for {}", missing_standbys.join(" "))
             }
-            ElectionResult::NoStandby => "nobody".to_owned(),
+            ElectionResult::NoStandby => "no standby".to_owned(),
         }
     }
 

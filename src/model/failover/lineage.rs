@@ -32,7 +32,6 @@ impl fmt::Display for HistoryEntry {
 /// Where two histories diverge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Divergence {
-    /// They are the same.
     Identical,
     /// The source switched to another timeline there: a node with no more WAL than that has nothing of its own.
     SourceSwitched(Option<Lsn>),
@@ -53,13 +52,13 @@ impl HistoryPair {
     /// Where they diverge, if the servers report these timelines; an error if that
     /// isn't known, or if equal numbers hide it from streaming and `pg_rewind`.
     pub fn divergence(&self, node: u32, source: u32) -> Result<Divergence, String> {
-        let pair = Self { node: self.followed_to(node).to_vec(), ..self.clone() };
+        let pair = Self { node: self.history_up_to(node).to_vec(), ..self.clone() };
         check_end(&pair.node, node)?;
         check_end(&pair.source, source)?;
         if let Some(why) = pair.id_collision() {
             return Err(why);
         }
-        let common = pair.common();
+        let common = pair.common_prefix_len();
         Ok(match (pair.node.get(common), pair.source.get(common)) {
             (None, None) => Divergence::Identical,
             (None, Some(next)) => Divergence::SourceSwitched(next.fork),
@@ -69,14 +68,14 @@ impl HistoryPair {
     }
 
     /// The node's history, up to the timeline that it reports if its upstream led there.
-    fn followed_to(&self, timeline: u32) -> &[HistoryEntry] {
+    fn history_up_to(&self, timeline: u32) -> &[HistoryEntry] {
         let there = (self.node.len()..self.via_upstream.len()).find(|at| self.via_upstream[*at].id == timeline);
         there.map_or(&self.node, |at| &self.via_upstream[..=at])
     }
 
     /// Why PostgreSQL would take one for the other, if so: it compares numbers alone, and a timeline of the node's own has one of the source's.
     pub fn id_collision(&self) -> Option<String> {
-        let own = self.node.iter().skip(self.common());
+        let own = self.node.iter().skip(self.common_prefix_len());
         let twin = |history_entry: &HistoryEntry| self.source.iter().find(|s| s.id == history_entry.id);
         let (own, other) = own.rev().find_map(|history_entry| Some((history_entry, twin(history_entry)?)))?;
         // One node may have begun both.
@@ -86,7 +85,7 @@ impl HistoryPair {
         Some(format!("{own}{} and {other}{} are two histories with one number", later(own, other), later(other, own)))
     }
 
-    fn common(&self) -> usize {
+    fn common_prefix_len(&self) -> usize {
         self.node.iter().zip(&self.source).take_while(|(a, b)| a.index == b.index).count()
     }
 

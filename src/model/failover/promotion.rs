@@ -7,7 +7,7 @@ use crate::model::lab::messages::{Effect, HandoverResult, Milestone, WriterPlan}
 use crate::model::nodes::sample::Role;
 use crate::model::{Group, Lsn, Model, ModelMut, NodeName, OpId};
 
-/// Why an election doesn't cover durability guarantees of an earlier rule (see `durability_promise`).
+/// Why an election doesn't cover durability guarantees of an earlier rule (see `durability_guarantee`).
 const RULE_CHANGED: &str = "the rule had just changed";
 
 impl Group {

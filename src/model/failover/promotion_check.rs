@@ -10,7 +10,7 @@ impl Group {
     pub fn ahead_of(&self, name: &NodeName) -> Vec<(NodeName, u64)> {
         let Some(own) = self.node(name) else { return Vec::new() };
         let Some((at, seen)) = position(own).zip(own.sample_started_at()) else { return Vec::new() };
-        let others = self.nodes.iter().filter(|n| n.name != *name && wal_counts(n) && self.comparable(n, own));
+        let others = self.nodes.iter().filter(|n| n.name != *name && has_relevant_wal(n) && self.comparable(n, own));
         let ahead = others.filter_map(|n| Some((n, position_at(n, seen)?))).filter(|(_, there)| *there > at);
         let ahead = ahead.map(|(n, there)| (n.name.clone(), there.1.bytes_ahead_of(at.1)));
         // On a later timeline but no further: its history has diverged from this one's.
@@ -51,6 +51,6 @@ fn position_at(node: &Node, seen: Stamp) -> Option<(u32, Lsn)> {
 }
 
 /// Whether its WAL counts: a primary that is gone is what a promotion is for.
-fn wal_counts(node: &Node) -> bool {
+fn has_relevant_wal(node: &Node) -> bool {
     node.is_standby() || node.runs() || node.is_frozen()
 }

@@ -15,9 +15,7 @@ pub enum Fault {
     Isolated(LinkEnd),
     /// Every link between a region and all others is cut; with two regions in the lab, both are named.
     CutOff(Vec<RegionName>),
-    /// A node is frozen.
     Frozen(NodeName),
-    /// A node is down.
     Down(NodeName),
     /// The user has paused replay on a standby.
     ReplayPaused(NodeName),
@@ -68,7 +66,7 @@ impl Model<'_> {
         let rest =
             self.shared.links.faults().into_iter().filter(|f| !is_covered(f)).map(Fault::Link).collect::<Vec<_>>();
         let regions =
-            regions.iter().map(|(places, _)| Fault::CutOff(places.iter().map(|place| (*place).clone()).collect()));
+            regions.iter().map(|(names, _)| Fault::CutOff(names.iter().map(|name| (*name).clone()).collect()));
         regions.chain(isolated.iter().cloned().map(Fault::Isolated)).chain(rest).collect()
     }
 

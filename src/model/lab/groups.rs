@@ -44,7 +44,6 @@ pub struct Lab {
 pub struct Model<'a> {
     /// What all groups have in common.
     pub shared: &'a Shared,
-    /// The group.
     pub group: &'a Group,
 }
 
@@ -53,7 +52,6 @@ pub struct Model<'a> {
 pub struct ModelMut<'a> {
     /// What all groups have in common.
     pub shared: &'a mut Shared,
-    /// The group.
     pub group: &'a mut Group,
 }
 
@@ -97,7 +95,6 @@ impl Lab {
         ModelMut { shared: &mut self.shared, group: &mut self.groups[number] }
     }
 
-    /// The number of groups.
     pub fn count(&self) -> usize {
         self.groups.len()
     }

@@ -12,12 +12,10 @@ const MAX_ENTRIES: usize = 2_000;
 /// Where an entry comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Actor {
-    /// The user.
     #[serde(rename = "You")]
     User,
     /// The lesson.
     Script,
-    /// The lab.
     Lab,
     /// `replab do`, from another program.
     #[serde(rename = "Outside")]
@@ -41,9 +39,7 @@ impl Actor {
 pub enum Tone {
     /// Neither good nor bad.
     Plain,
-    /// Good news.
     Good,
-    /// A warning.
     Warn,
     /// A failure or a refusal.
     Bad,
@@ -168,7 +164,13 @@ impl ModelMut<'_> {
         steps: Vec<ExactStep>,
     ) {
         let text = text.into();
-        let text = self.group_name.as_ref().map_or_else(|| text.clone(), |name| format!("{name}: {text}"));
+        // SQL results start with the node's name, which can also be the group's: don't repeat it.
+        let is_named =
+            |name: &str| ["answers", "refused"].iter().any(|verb| text.starts_with(&format!("{name} {verb}: ")));
+        let text = match &self.group_name {
+            Some(name) if !is_named(&name.to_string()) => format!("{name}: {text}"),
+            _ => text,
+        };
         self.shared.announce(actor, tone, text, steps);
     }
 

@@ -128,7 +128,6 @@ pub enum OpOutput {
     BroughtUp {
         /// Milliseconds from the first request until all standbys streamed.
         ms: u64,
-        /// The server's version.
         postgres: String,
         /// The system identifier of the cluster; with several groups, of the first group's.
         system_identifier: u64,
@@ -144,7 +143,6 @@ pub enum OpOutput {
         /// `synchronous_standby_names`, verbatim.
         names: String,
     },
-    /// A standby was promoted.
     Promoted {
         /// Its new timeline.
         timeline: u32,
@@ -169,7 +167,6 @@ pub enum OpOutput {
     Sessions(u64),
     /// The rows of the nodes were read.
     Verified(ClusterReading),
-    /// SQL was run.
     Sql(SqlResult),
     /// The lines of a server's files that differ from the defaults.
     Files(SqlResult),
@@ -221,7 +218,6 @@ pub struct HandoverResult {
     pub followed: Vec<NodeName>,
 }
 
-/// How an operation ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OpOutcome {
     /// The result, or why it failed.
@@ -239,13 +235,11 @@ pub enum Playback {
     Back,
     /// Answer the question; choices count from 0.
     Answer(usize),
-    /// Show a hint.
     Hint,
     /// Go to this chapter, counted from 0: the cluster is rebuilt and brought to that state.
     Jump(usize),
     /// Go to this step, counted from 0, likewise.
     Step(usize),
-    /// Restart the lesson.
     Restart,
     /// Toggle autoplay.
     Auto,
@@ -314,9 +308,7 @@ pub enum Msg {
     Tried(Vec<IdRange>),
     /// These writes were answered.
     Wrote(Vec<(IdRange, Ack)>),
-    /// The writer's metrics.
     Pulse(WriterPulse),
-    /// The readers' metrics.
     Reads(ReadPulse),
     /// A slow operation reached this phase, on one node or as a whole. An empty text ends the phase.
     Phase(Option<NodeName>, String),
@@ -373,9 +365,7 @@ impl Msg {
 pub enum Effect {
     /// Execute this action.
     Run(OpId, Action),
-    /// The writer's new plan.
     Writer(WriterPlan),
-    /// The readers' new plan.
     Readers(ReadTargets),
     /// Send this many single writes now.
     Burst(u32),

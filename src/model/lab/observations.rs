@@ -204,7 +204,7 @@ fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) {
     let after = (sample.role, sample.timeline);
     let ruled = sample.role == Role::Primary && !sample.settings.synchronous_standby_names.is_empty();
     let last = node.sample.as_ref().filter(|s| s.role == sample.role);
-    node.wal_rates = [growth(node, now, &sample), node.wal_rates[0]];
+    node.wal_rates = [wal_bytes_per_second(node, now, &sample), node.wal_rates[0]];
     node.before = node.seen.zip(last).map(|(at, s)| (at, s.timeline, s.wal));
     node.seen = Some(now);
     node.sample = Some(sample);
@@ -246,7 +246,7 @@ fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) {
 }
 
 /// WAL bytes per second since the last sample. After a late sample the next comes early, so the interval counts as `SAMPLE_INTERVAL_MS` at least.
-fn growth(node: &Node, now: Stamp, sample: &Sample) -> u64 {
+fn wal_bytes_per_second(node: &Node, now: Stamp, sample: &Sample) -> u64 {
     let Some((seen, last)) = node.seen.zip(node.sample.as_ref()) else { return 0 };
     sample.wal.bytes_ahead_of(last.wal).saturating_mul(1_000) / now.ms_since(seen).max(SAMPLE_INTERVAL_MS)
 }

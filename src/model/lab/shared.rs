@@ -70,7 +70,6 @@ pub struct Shared {
     pub copies: Option<([GroupName; 2], DiffResult)>,
     /// When that was.
     pub compared_at: Stamp,
-    /// The conflict policy.
     #[serde(rename = "settling")]
     pub conflict_policy: ConflictPolicy,
     /// The last measurements of `compare`, one table for each subject.

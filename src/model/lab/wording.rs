@@ -9,7 +9,7 @@ use crate::model::nodes::sample::{LockWait, OtherSlots, SlotRow};
 use crate::model::primaries::subscriptions::SubscriptionStatus;
 use crate::model::{Model, Node, NodeName};
 
-/// For a node that runs but can't be queried, with the error of the server or the operating system.
+/// For a running node that can't be queried, with the error of the server or the operating system.
 pub fn unreachable(name: &NodeName, why: &str) -> String {
     if why.contains("53300") {
         return format!("{name} has too many connections: the lab can't open a session to monitor it ({why})");

@@ -91,7 +91,6 @@ impl Condition {
         &self.metric
     }
 
-    /// The quantity's name.
     pub fn quantity(&self) -> &'static str {
         self.metric.quantity()
     }

@@ -27,7 +27,6 @@ pub use step::{Step, StepKind, StepResult};
 /// The state of the current step.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub enum StepProgress {
-    /// Not started.
     #[default]
     #[serde(rename = "Fresh")]
     NotStarted,

@@ -34,7 +34,7 @@ impl LinkEnd {
 /// A delay of every byte, with jitter; the order stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkDelay {
-    /// The delay one way, in microseconds.
+    /// The one-way delay, in microseconds.
     pub delay_us: u64,
     /// The greatest deviation from the delay; at most the delay itself.
     pub jitter_us: u64,
@@ -321,9 +321,10 @@ mod tests {
             links.direction_faults(&end("s1"), &end("p")).kinds().collect::<Vec<_>>(),
             [LinkFaultKind::Cut, slow]
         );
-        let said: Vec<_> = links.faults().into_iter().map(|f| (f.from.to_string(), f.to.to_string(), f.both)).collect();
+        let faults: Vec<_> =
+            links.faults().into_iter().map(|f| (f.from.to_string(), f.to.to_string(), f.both)).collect();
         let names = |a: &str, b: &str, both| (a.to_owned(), b.to_owned(), both);
-        assert_eq!(said, [names("p", "s1", true), names("p", "s1", true), names("p", "s2", false)]);
+        assert_eq!(faults, [names("p", "s1", true), names("p", "s1", true), names("p", "s2", false)]);
         links.heal(&[(end("p"), end("s1"))]);
         assert!(
             links.has_fault(&end("p"), &end("s1"))

@@ -48,7 +48,6 @@ impl Regions {
         }
     }
 
-    /// Removes a node.
     pub fn forget(&mut self, node: &NodeName) {
         self.placements.remove(node);
     }

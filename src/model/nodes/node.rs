@@ -26,7 +26,6 @@ pub struct Node {
     pub upstream: Option<NodeName>,
     /// The state of its container or processes.
     pub state: NodeState,
-    /// When `state` last changed.
     pub state_since: Stamp,
     /// The last successful sample.
     pub sample: Option<Sample>,
@@ -59,11 +58,11 @@ pub struct Node {
     pub paused_by_user: bool,
     /// What it receives from other groups, by the last successful sample, and when that was.
     pub subscribed: Option<(Stamp, SubscriberSample)>,
-    /// What the journal has said of it.
+    /// What the journal has reported about it.
     pub reported: ReportedState,
 }
 
-/// What the journal last said of a node, so that it reports each change once.
+/// What the journal last reported about a node, so that each change is logged once.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportedState {
     /// Whether it can't be sampled.

@@ -129,7 +129,6 @@ impl OtherSlots {
 /// A session whose commit waits for a synchronous standby (`wait_event` = `SyncRep`).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct WaitingCommit {
-    /// Its process id.
     pub pid: i32,
     /// Microseconds since its statement began.
     pub age_us: i64,
@@ -199,7 +198,6 @@ pub struct Sample {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubscriptionRow {
     pub name: String,
-    /// Whether it is enabled.
     pub enabled: bool,
     /// Whether its apply worker runs.
     pub running: bool,

@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::basics::terms::worded;
 
-/// The result of SQL.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SqlResult {
     /// Column names of the last result.
@@ -40,7 +39,6 @@ worded! {
         InTransaction = "in_transaction",
         /// A transaction is open that can only be rolled back.
         Failed = "failed",
-        /// The session has ended.
         Closed = "closed",
     }
 }

@@ -63,7 +63,6 @@ impl Shortfall {
     }
 }
 
-/// Why replay is paused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PauseReason {
     /// The user ran `replay pause` or the function behind it.

@@ -16,7 +16,6 @@ pub struct Topology {
     /// Where the clients are; if None, where the first primary of their group is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clients: Option<RegionName>,
-    /// The distances between regions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub distances: Vec<Distance>,
     /// Which group receives another group's writes.

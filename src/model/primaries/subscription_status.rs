@@ -62,8 +62,8 @@ fn report_changes(lab: &mut Lab, status: &mut SubscriptionStatus) {
     let source = lab.group_by_name(&status.from).map(|number| lab.nth(number));
     let moves = source.is_some_and(|group| group.primary_may_change() || group.is_comparing_rules());
     let is_primary = |group: &GroupName, node| lab.shared.primaries.get(group) == Some(node);
-    let settled = !moves && is_primary(&status.from, &status.publisher) && is_primary(&status.to, &status.subscriber);
-    let news = if settled || status.state == State::Failing { state_message(lab, status) } else { None };
+    let is_stable = !moves && is_primary(&status.from, &status.publisher) && is_primary(&status.to, &status.subscriber);
+    let news = if is_stable || status.state == State::Failing { state_message(lab, status) } else { None };
     let missing = last_status(lab, &status.from, &status.to).and_then(|old| missing_writes_message(old, status));
     for (tone, text) in news.into_iter().chain(missing) {
         lab.log(Actor::Lab, tone, text);

@@ -15,7 +15,6 @@ worded! {
         /// Not known yet, or no longer: the subscriber doesn't answer.
         #[default]
         Unseen = "unknown",
-        /// Changes are streaming.
         #[serde(rename = "Flows")]
 Streaming = "streaming",
         /// Its worker runs; without a heartbeat nothing more is known.
@@ -27,7 +26,6 @@ Streaming = "streaming",
 Failing = "fails",
         /// It has no worker.
         Idle = "no worker",
-        /// It is disabled.
         Disabled = "disabled",
         /// The subscriber doesn't have it.
         Missing = "missing",
@@ -46,9 +44,7 @@ impl SubscriptionState {
 pub struct ResolvedSubscription {
     /// As configured when the lab started.
     pub plan: Subscription,
-    /// The server that publishes.
     pub publisher: NodeName,
-    /// The server that subscribes.
     pub subscriber: NodeName,
 }
 
@@ -59,9 +55,7 @@ pub struct SubscriptionStatus {
     pub from: GroupName,
     /// The group that subscribes.
     pub to: GroupName,
-    /// The node that publishes.
     pub publisher: NodeName,
-    /// The node that subscribes.
     pub subscriber: NodeName,
     pub state: SubscriptionState,
     /// When `state` last changed.

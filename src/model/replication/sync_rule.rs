@@ -187,7 +187,7 @@ mod tests {
         ] {
             assert_eq!(rule.parse::<SyncRule>().unwrap().on("p").to_string(), works, "{rule}");
         }
-        let nobody = "first 1 (p)".parse::<SyncRule>().unwrap().on("p");
-        assert!(nobody.is_on() && nobody.names().is_empty());
+        let empty_rule = "first 1 (p)".parse::<SyncRule>().unwrap().on("p");
+        assert!(empty_rule.is_on() && empty_rule.names().is_empty());
     }
 }

@@ -14,7 +14,6 @@ const EXCHANGES: usize = 100;
 pub struct Exchange {
     /// When the lab learned of it.
     pub at: Stamp,
-    /// The writes.
     pub writes: IdRange,
     /// The response; None when they were sent.
     pub answer: Option<Ack>,

@@ -10,7 +10,6 @@ use crate::model::basics::text::{micros, size};
 use crate::model::basics::units::Dimension;
 
 worded! {
-    /// What is compared.
     #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
     #[serde(rename_all = "kebab-case")]
     pub enum ComparisonSubject {
@@ -192,7 +191,6 @@ mod by_column {
 /// Alternatives, side by side.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ComparisonTable {
-    /// What was compared.
     pub subject: ComparisonSubject,
     /// Each alternative; while `compare` runs, those that are done.
     pub cases: Vec<ComparisonCase>,

@@ -61,7 +61,6 @@ worded! {
     #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
     #[serde(rename_all = "lowercase")]
     pub enum Grade {
-        /// It is in progress.
         Running = "running",
         /// The application survived it.
         Passed = "passed",

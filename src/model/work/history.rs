@@ -16,7 +16,6 @@ const MAX_RUN_POINTS: usize = 1_200;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ChartPoint {
     pub at: Stamp,
-    /// Commits per second.
     pub commits_per_s: f64,
     /// Median commit latency in microseconds; None if no commit returned.
     pub p50_us: Option<u64>,
@@ -61,7 +60,6 @@ pub struct ChartHistory {
 }
 
 impl ChartHistory {
-    /// Adds a point.
     pub fn push(&mut self, point: ChartPoint) {
         self.push_to_whole(&point);
         if self.last.len() == RECENT_POINTS {

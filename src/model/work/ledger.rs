@@ -34,7 +34,6 @@ pub struct IdRange {
 }
 
 impl IdRange {
-    /// How many writes.
     pub fn count(&self) -> u64 {
         self.last - self.first + 1
     }
@@ -93,7 +92,6 @@ fn add(ids: &mut WriteIds, range: IdRange) {
 /// The totals that are shown and reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LedgerCounts {
-    /// Writes that were tried.
     pub tried: u64,
     /// Acknowledged without a warning.
     pub acked: u64,
@@ -144,7 +142,6 @@ impl Ledger {
         }
     }
 
-    /// Adds answers.
     pub fn record_acks(&mut self, answers: &[(IdRange, Ack)]) {
         for (range, ack) in answers {
             let (set, total) = match ack {

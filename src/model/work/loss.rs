@@ -12,7 +12,6 @@ pub enum LossSeverity {
     Intact,
     /// Missing on the primary, but not gone.
     Missing,
-    /// Gone.
     Lost,
     /// Neither good nor bad.
     Info,

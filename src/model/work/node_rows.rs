@@ -16,7 +16,6 @@ pub enum NodeReading {
     Rows {
         /// The ids of the rows.
         present: WriteIds,
-        /// The server's system identifier.
         system_identifier: u64,
         /// The lab's marker row, if there is one.
         marker: Option<String>,
@@ -35,7 +34,6 @@ impl NodeReading {
 /// The result of reading all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterReading {
-    /// By node.
     pub nodes: BTreeMap<NodeName, NodeReading>,
     /// The changes of shared rows that each node has.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

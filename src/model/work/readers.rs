@@ -37,7 +37,6 @@ pub enum ReadRoute {
     Sticky,
     /// Each standby in turn, once it has replayed the client's own last write.
     Token,
-    /// This node.
     Node(NodeName),
 }
 
@@ -138,7 +137,6 @@ pub struct ReadTargets {
     /// Number of the plan. Metrics carry it, so that none counts for another plan.
     #[serde(rename = "asked")]
     pub generation: u64,
-    /// Number of clients.
     pub clients: u32,
     /// See [`ReaderPlan`].
     pub per_second: Option<u32>,
@@ -275,7 +273,6 @@ impl Readers {
         };
     }
 
-    /// Records a metrics report.
     pub fn add_pulse(&mut self, now: Stamp, mut pulse: ReadPulse) {
         if self.plan.is_none() || pulse.generation != self.generation {
             return;

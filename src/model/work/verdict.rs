@@ -69,7 +69,6 @@ pub struct Verification {
     pub at: Stamp,
     /// The primary it was evaluated against.
     pub primary: Option<NodeName>,
-    /// By node.
     pub nodes: BTreeMap<NodeName, NodeTally>,
     /// Acknowledged writes that the primary lacks.
     pub lost: u64,
@@ -366,11 +365,11 @@ mod tests {
     #[test]
     fn loss_is_not_certain_while_writes_are_pending() {
         let mut ledger = ledger_of((1, 10), false);
-        let said = |ledger: &Ledger| verdict_of(ledger, &[("s1", rows(1, 9)), ("p", rows(1, 9))]).parts();
-        assert_eq!(said(&ledger), [(LossSeverity::Lost, "1 acknowledged write is lost".to_owned())]);
+        let parts = |ledger: &Ledger| verdict_of(ledger, &[("s1", rows(1, 9)), ("p", rows(1, 9))]).parts();
+        assert_eq!(parts(&ledger), [(LossSeverity::Lost, "1 acknowledged write is lost".to_owned())]);
         ledger.record_attempts(&[IdRange { client: 2, first: 1, last: 1 }]);
         let words = "1 acknowledged write is not on s1, nor on any other node";
-        assert_eq!(said(&ledger)[0], (LossSeverity::Missing, words.to_owned()));
+        assert_eq!(parts(&ledger)[0], (LossSeverity::Missing, words.to_owned()));
     }
 
     #[test]

@@ -14,7 +14,6 @@ const RECORDED_MS: u64 = 300;
 /// Clients of other groups that write here.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GuestClients {
-    /// How many.
     pub clients: u32,
     /// How fast they write, all together.
     pub rate: Rate,

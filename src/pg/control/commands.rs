@@ -54,7 +54,7 @@ impl Control {
         slots: &[&str],
     ) -> Result<(), ControlError> {
         self.execute(&format!("{statements}\n{};\n{}", sql::mark(lab), sql::create_slots(slots))).await?;
-        self.prefer(&passwords.control);
+        self.prefer_password(&passwords.control);
         Ok(())
     }
 

@@ -16,7 +16,6 @@ pub struct ServerError {
     pub code: String,
     /// The primary message.
     pub message: String,
-    /// DETAIL, if any.
     pub detail: Option<String>,
     /// The routine in PostgreSQL's source that reported it; never translated.
     pub routine: String,

@@ -33,7 +33,6 @@ impl RowSelection {
         format!("{}; {}", self.delete(), self.insert(rows))
     }
 
-    /// Deletes the rows.
     pub fn delete(&self) -> String {
         format!("DELETE FROM {} WHERE {}", self.table, self.condition)
     }

@@ -14,7 +14,11 @@ use crate::model::replication::sync_rule::SyncRule;
 pub(super) enum Command {
     Sync(SyncRule),
     Commit(String),
-    Set { name: String, value: String, node: Option<NodeName> },
+    Set {
+        name: String,
+        value: String,
+        node: Option<NodeName>,
+    },
     Clients(u32),
     Rate(Rate),
     Pause,
@@ -29,14 +33,26 @@ pub(super) enum Command {
     Freeze(NodeName),
     Thaw(NodeName),
     Promote(NodeName),
-    Follow { standby: NodeName, upstream: NodeName },
+    Follow {
+        standby: NodeName,
+        upstream: NodeName,
+    },
     FollowAll(NodeName),
     Switchover(NodeName),
-    Failover { allow_loss: bool },
+    Failover {
+        allow_loss: bool,
+    },
     AutoFailover(Option<AutoFailover>),
     Fence(NodeName),
-    Rejoin { node: NodeName, way: Option<RejoinMethod> },
-    Add { name: NodeName, from: Option<NodeName> },
+    Rejoin {
+        node: NodeName,
+        #[serde(rename = "way")]
+        method: Option<RejoinMethod>,
+    },
+    Add {
+        name: NodeName,
+        from: Option<NodeName>,
+    },
     AddFresh(NodeName),
     Remove(NodeName),
     PauseReplay(NodeName),
@@ -46,7 +62,11 @@ pub(super) enum Command {
     Heartbeat(bool),
     Verify,
     Reset,
-    Sql { node: NodeName, session: Option<NodeName>, text: String },
+    Sql {
+        node: NodeName,
+        session: Option<NodeName>,
+        text: String,
+    },
 }
 
 impl fmt::Display for Command {
@@ -80,9 +100,9 @@ impl fmt::Display for Command {
             Self::AutoFailover(None) => f.write_str("auto-failover off"),
             Self::AutoFailover(Some(auto)) => write!(f, "auto-failover on {auto}"),
             Self::Fence(node) => write!(f, "fence {node}"),
-            Self::Rejoin { node, way: None } => write!(f, "rejoin {node}"),
-            Self::Rejoin { node, way: Some(RejoinMethod::Rewind) } => write!(f, "rejoin {node} rewind"),
-            Self::Rejoin { node, way: Some(RejoinMethod::Rebuild) } => write!(f, "rejoin {node} rebuild"),
+            Self::Rejoin { node, method: None } => write!(f, "rejoin {node}"),
+            Self::Rejoin { node, method: Some(RejoinMethod::Rewind) } => write!(f, "rejoin {node} rewind"),
+            Self::Rejoin { node, method: Some(RejoinMethod::Rebuild) } => write!(f, "rejoin {node} rebuild"),
             Self::Add { name, from: None } => write!(f, "add {name}"),
             Self::Add { name, from: Some(from) } => write!(f, "add {name} from {from}"),
             Self::AddFresh(name) => write!(f, "add {name} fresh"),

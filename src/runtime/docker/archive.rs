@@ -45,7 +45,7 @@ pub(super) fn path(node_path: &NodePath) -> String {
 /// The path in the container. Fails if the name escapes its directory.
 fn checked_path(node_path: &NodePath) -> Result<String> {
     if !node_path.is_inside() || node_path.name().contains('\0') {
-        return Err(plain("place a file", format!("`{}` leaves the node's directory", node_path.name())));
+        return Err(plain("write a file", format!("`{}` leaves the node's directory", node_path.name())));
     }
     Ok(path(node_path))
 }
@@ -125,7 +125,7 @@ pub(super) fn script(files: &[NodeFile]) -> Result<String> {
     for NodeFile { path: node_path, text } in files {
         let path = checked_path(node_path)?;
         if text.contains('\0') {
-            return Err(plain("place a file", "its text has a zero byte"));
+            return Err(plain("write a file", "its text has a zero byte"));
         }
         if let Some((dir, _)) = path.rsplit_once('/').filter(|_| node_path.name().contains('/')) {
             script += &format!("mkdir -p {} || exit 125\n", quoted(dir));

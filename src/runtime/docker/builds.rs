@@ -113,7 +113,7 @@ mod tests {
         let dir = Path::new("/var/tmp/replab-image.x_1.a1B2c3D4");
         assert!(matches!(lock_of(locks.path(), dir), Ok(BuildLock::Free(None))), "there never was a build");
         let file = File::create(locks.path().join("x_1.lock")).expect("a lock");
-        assert!(matches!(lock_of(locks.path(), dir), Ok(BuildLock::Free(Some(_)))), "nobody has it");
+        assert!(matches!(lock_of(locks.path(), dir), Ok(BuildLock::Free(Some(_)))), "the lock is free");
         file.lock().expect("locked");
         assert!(matches!(lock_of(locks.path(), dir), Ok(BuildLock::Held)), "a build has it");
     }

@@ -162,7 +162,7 @@ fn with_certificates(address: &str, dir: &Path, limit: u64, version: &ClientVers
 }
 
 #[cfg(not(feature = "tls"))]
-fn with_certificates(address: &str, _folder: &Path, _limit: u64, _version: &ClientVersion) -> Result<Docker> {
+fn with_certificates(address: &str, _dir: &Path, _limit: u64, _version: &ClientVersion) -> Result<Docker> {
     let why = format!("tcp://{address} needs certificates, but this replab was built without TLS");
     Err(hinted(OPERATION, why, "install it again with its default features; or use ssh://USER@HOST"))
 }

@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     /// An engine that refuses every signal, pause and thaw with this status, and reports this state.
-    fn refusing(status: u16, state: &str) -> ScriptedEngine {
+    fn refusing_engine(status: u16, state: &str) -> ScriptedEngine {
         let refusal = |end| ("POST", end, status, br#"{"message":"nie da rady"}"#.to_vec());
         let state = format!(r#"{{"Id":"c1","State":{state}}}"#).into_bytes();
         let state = ("GET", "/containers/c1/json", 200, state);
@@ -260,13 +260,15 @@ mod tests {
     #[tokio::test]
     async fn refusal_is_evaluated_by_container_state() {
         for status in [409, 500] {
-            let kill = async |state| refusing(status, state).container().kill().await;
+            let kill = async |state| refusing_engine(status, state).container().kill().await;
             assert!(kill(DOWN).await.is_ok(), "what is down needs no signal: {status}");
             assert!(kill(RUNNING).await.is_err() && kill(FROZEN).await.is_err(), "{status}");
-            let stop =
-                async |state| refusing(status, state).container().request_stop(LIMIT, std::future::pending::<()>).await;
+            let stop = async |state| {
+                refusing_engine(status, state).container().request_stop(LIMIT, std::future::pending::<()>).await
+            };
             assert!(matches!(stop(DOWN).await, Ok(None)) && stop(RUNNING).await.is_err(), "{status}");
-            let pause = async |state, frozen| refusing(status, state).container().set_frozen(frozen).await.is_ok();
+            let pause =
+                async |state, frozen| refusing_engine(status, state).container().set_frozen(frozen).await.is_ok();
             assert!(pause(FROZEN, true).await && pause(RUNNING, false).await, "it is so already: {status}");
             assert!(!pause(RUNNING, true).await && !pause(FROZEN, false).await, "{status}");
         }

@@ -117,7 +117,7 @@ mod tests {
         assert_eq!(Freezer::of_label(None), Freezer::Works);
     }
 
-    async fn tried(status: u16, state: &str) -> Option<String> {
+    async fn refusal_for(status: u16, state: &str) -> Option<String> {
         let body = br#"{"message":"nie ma jak"}"#.to_vec();
         let state = format!(r#"{{"Id":"c1","State":{state}}}"#).into_bytes();
         let engine = ScriptedEngine::new(vec![
@@ -130,10 +130,10 @@ mod tests {
 
     #[tokio::test]
     async fn container_still_running_means_no_freezer() {
-        assert_eq!(tried(204, r#"{"Running":true,"Paused":true}"#).await, None);
-        assert_eq!(tried(500, r#"{"Running":true,"Paused":false}"#).await.as_deref(), Some("nie ma jak"));
-        assert_eq!(tried(409, r#"{"Running":true,"Paused":false}"#).await.as_deref(), Some("nie ma jak"));
-        assert!(tried(204, r#"{"Running":true,"Paused":false}"#).await.is_some());
-        assert_eq!(tried(409, r#"{"Running":false,"Paused":false}"#).await, None, "it ended meanwhile");
+        assert_eq!(refusal_for(204, r#"{"Running":true,"Paused":true}"#).await, None);
+        assert_eq!(refusal_for(500, r#"{"Running":true,"Paused":false}"#).await.as_deref(), Some("nie ma jak"));
+        assert_eq!(refusal_for(409, r#"{"Running":true,"Paused":false}"#).await.as_deref(), Some("nie ma jak"));
+        assert!(refusal_for(204, r#"{"Running":true,"Paused":false}"#).await.is_some());
+        assert_eq!(refusal_for(409, r#"{"Running":false,"Paused":false}"#).await, None, "it ended meanwhile");
     }
 }

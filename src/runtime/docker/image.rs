@@ -16,7 +16,6 @@ use crate::runtime::{Result, owner, versions};
 
 const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Which image to use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageChoice {
     /// An image that the user named; nothing else is tried then.

@@ -26,8 +26,8 @@ if [ -s /replab/make/sql ]; then
 fi
 # Free space and visibility maps are a quarter of all files. The server recreates them on demand (manual, "Free Space Map",
 # "Visibility Map"), and copying is faster without them. pg_internal.init is discarded at every start anyway.
-for folder in /replab/data/global /replab/data/base/*; do
-  rm -f "$folder"/*_fsm "$folder"/*_vm "$folder"/pg_internal.init
+for dir in /replab/data/global /replab/data/base/*; do
+  rm -f "$dir"/*_fsm "$dir"/*_vm "$dir"/pg_internal.init
 done
 # Statistics from the build: a copy would load and delete them at its first start.
 rm -f /replab/data/pg_stat/pgstat.stat

@@ -30,14 +30,14 @@ if [ -s /replab/held ]; then
   server=
   serve "$@"
   while :; do
-    told=
+    script=
     while :; do
       IFS= read -r line || exit 125
       [ "$line" != '# replab: that is all' ] || break
-      told="$told$line
+      script="$script$line
 "
     done
-    eval "$told"
+    eval "$script"
   done
 fi
 if [ -s /replab/job ]; then
@@ -49,12 +49,12 @@ fi
 # would start as a primary.
 if [ ! -e /replab/laid ]; then
   umask 077
-  told=
+  script=
   while IFS= read -r line; do
-    told="$told$line
+    script="$script$line
 "
   done
-  eval "$told"
+  eval "$script"
   [ -e /replab/laid ] || exit 125
 fi
 exec postgres "$@" </dev/null

@@ -92,7 +92,7 @@ fn parts(arch: &str, named: Option<&Path>) -> Result<ImageContents> {
     match env::var_os(RELAY_VAR).filter(|file| !file.is_empty()).map(PathBuf::from) {
         Some(named) => Ok(alone(named)),
         None if cfg!(target_os = "linux") && arch == env::consts::ARCH => {
-            running(named.unwrap_or(Path::new("/proc/self/exe")))
+            running_program_contents(named.unwrap_or(Path::new("/proc/self/exe")))
                 .map_err(|err| plain(OPERATION, format!("this program can't be read: {err}")))
         }
         None => candidates.into_iter().find(|file| file.exists()).map(alone).ok_or_else(|| no_matching_binary(arch)),
@@ -110,10 +110,10 @@ fn no_matching_binary(arch: &str) -> RuntimeError {
 
 /// The `named` program, which is built like this one, and the libraries that this one has mapped. The entrypoint calls
 /// the loader itself, so that the program finds its libraries wherever they were on this machine.
-fn running(named: &Path) -> std::io::Result<ImageContents> {
+fn running_program_contents(named: &Path) -> std::io::Result<ImageContents> {
     let maps = fs::read_to_string("/proc/self/maps")?;
     let program = fs::read_link("/proc/self/exe")?;
-    let mut mapped: Vec<&str> = maps.lines().filter_map(code_of).collect();
+    let mut mapped: Vec<&str> = maps.lines().filter_map(mapped_code_path).collect();
     mapped.sort_unstable();
     mapped.dedup();
     let mut files = vec![("replab".to_owned(), named.to_owned())];
@@ -130,7 +130,7 @@ fn running(named: &Path) -> std::io::Result<ImageContents> {
 }
 
 /// The file from which a line of /proc/self/maps has mapped code (proc(5)).
-fn code_of(line: &str) -> Option<&str> {
+fn mapped_code_path(line: &str) -> Option<&str> {
     let mut words = line.splitn(6, ' ');
     let code = words.nth(1)?.contains('x');
     words.nth(3).map(str::trim).filter(|path| code && path.starts_with('/') && !path.ends_with(" (deleted)"))
@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn only_mapped_code_is_taken() {
         let code = "7f0a-7f0b r-xp 00026000 fe:01 1234                       /usr/lib/libc.so.6";
-        assert_eq!(code_of(code), Some("/usr/lib/libc.so.6"));
+        assert_eq!(mapped_code_path(code), Some("/usr/lib/libc.so.6"));
         for no in [
             "7f0a-7f0b r--p 00026000 fe:01 1234                       /usr/lib/libc.so.6",
             "7ffd-7ffe r-xp 00000000 00:00 0                          [vdso]",
@@ -185,7 +185,7 @@ mod tests {
             "7f0a-7f0b r-xp 00026000 fe:01 1234                       /usr/lib/gone.so (deleted)",
             "",
         ] {
-            assert_eq!(code_of(no), None, "{no}");
+            assert_eq!(mapped_code_path(no), None, "{no}");
         }
     }
 
@@ -200,7 +200,7 @@ mod tests {
     /// The packed program must run in an otherwise empty file system, through the loader's own path.
     #[test]
     fn packed_program_includes_its_libraries() {
-        let parts = running(Path::new("/proc/self/exe")).expect("read");
+        let parts = running_program_contents(Path::new("/proc/self/exe")).expect("read");
         assert!(parts.files.iter().all(|(_, file)| file.exists()));
         let libraries = parts.files.len() - 1;
         assert_eq!(libraries > 0, parts.entrypoint.len() > 1, "{:?}", parts.entrypoint);

@@ -43,7 +43,7 @@ async fn follow(
     let mut messages = std::pin::pin!(messages);
     let mut layers = Layers::default();
     loop {
-        let idle_timeout = if layers.are_loaded() { UNPACK_TIMEOUT } else { IDLE_TIMEOUT };
+        let idle_timeout = if layers.are_downloaded() { UNPACK_TIMEOUT } else { IDLE_TIMEOUT };
         match timeout(idle_timeout, messages.next()).await {
             Err(_) => return Err(format!("the engine said nothing for {} s", idle_timeout.as_secs())),
             Ok(None) => return Ok(()),
@@ -106,7 +106,7 @@ impl Layers {
     }
 
     /// Whether all layers are downloaded, and only have to be unpacked.
-    fn are_loaded(&self) -> bool {
+    fn are_downloaded(&self) -> bool {
         let is_loaded = |layer: &Layer| {
             ["Download complete", "Extracting", "Pull complete", "Already exists"].contains(&layer.status.as_str())
         };
@@ -136,7 +136,9 @@ mod tests {
     }
 
     /// Lines of an engine, each after so many seconds of silence.
-    async fn followed(lines: &[(u64, &'static str, &'static str)]) -> (std::result::Result<(), String>, Vec<String>) {
+    async fn follow_lines(
+        lines: &[(u64, &'static str, &'static str)],
+    ) -> (std::result::Result<(), String>, Vec<String>) {
         let messages = stream::iter(lines.to_vec()).then(async |(silence, id, status)| {
             tokio::time::sleep(Duration::from_secs(silence)).await;
             Ok(info(id, status, 1_000_000))
@@ -156,12 +158,12 @@ mod tests {
             (20, "a", "Download complete"),
             (250, "a", "Pull complete"),
         ];
-        let (ended, reported) = followed(&good).await;
+        let (ended, reported) = follow_lines(&good).await;
         assert_eq!((ended, reported.len()), (Ok(()), 5), "repeated lines are reported once: {reported:?}");
-        let (ended, _) = followed(&[(70, "18", "Pulling from library/postgres")]).await;
+        let (ended, _) = follow_lines(&[(70, "18", "Pulling from library/postgres")]).await;
         assert_eq!(ended, Err("the engine said nothing for 60 s".to_owned()));
         let (ended, _) =
-            followed(&[(1, "a", "Download complete"), (1, "b", "Downloading"), (70, "b", "Downloading")]).await;
+            follow_lines(&[(1, "a", "Download complete"), (1, "b", "Downloading"), (70, "b", "Downloading")]).await;
         assert!(ended.is_err(), "one layer is still to be loaded");
     }
 

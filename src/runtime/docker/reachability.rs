@@ -283,7 +283,7 @@ mod tests {
 
     /// Runs the watch script in its own network namespace, so that nothing else is counted, with the given command in the background.
     #[cfg(target_os = "linux")]
-    fn watched(command: &str) -> Option<i32> {
+    fn watcher_exit_code(command: &str) -> Option<i32> {
         let script = format!("ip link set lo up && {{ {command} & }}\n{WATCH}");
         let ran = Command::new("unshare").args(["--user", "--map-root-user", "--net", "sh", "-c", &script]).status();
         ran.ok().and_then(|status| status.code())
@@ -300,9 +300,9 @@ mod tests {
             return;
         }
         let connect = "bash -c ': </dev/tcp/127.0.0.1/5432'";
-        assert_eq!(watched(connect).map(i64::from), Some(EXIT_REACHED));
+        assert_eq!(watcher_exit_code(connect).map(i64::from), Some(EXIT_REACHED));
         // Simulates a busy machine.
-        assert_eq!(watched(&format!("sleep 1.5; {connect}")).map(i64::from), Some(EXIT_REACHED));
-        assert_eq!(watched("true").map(i64::from), Some(EXIT_NOT_REACHED));
+        assert_eq!(watcher_exit_code(&format!("sleep 1.5; {connect}")).map(i64::from), Some(EXIT_REACHED));
+        assert_eq!(watcher_exit_code("true").map(i64::from), Some(EXIT_NOT_REACHED));
     }
 }

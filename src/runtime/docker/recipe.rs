@@ -19,7 +19,7 @@ const SCRIPTS: [(&str, &str); 2] = [
     ("docker-entrypoint.sh", include_str!("../../../assets/image/docker-entrypoint.sh")),
 ];
 const LINE_PREFIX: &str = "replab-image: ";
-/// The variable that tells the recipe which command its messages should name for another try.
+/// The variable with the command that the recipe's messages suggest for a retry.
 const RETRY_COMMAND_VAR: &str = "REPLAB_BUILD_COMMAND";
 const EXIT_NEEDS_USER_ACTION: i32 = 4;
 

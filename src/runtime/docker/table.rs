@@ -164,7 +164,7 @@ impl NodeTable {
 mod tests {
     use super::*;
 
-    fn one() -> (NodeTable, NodeName) {
+    fn table_with_one_node() -> (NodeTable, NodeName) {
         let (nodes, name) = (NodeTable::default(), "p".parse::<NodeName>().expect("a name"));
         nodes.insert(&name, ContainerNode { id: "c1".into(), port: 1, tunnel: None, origin: DataOrigin::Empty }, None);
         (nodes, name)
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn events_of_replaced_container_are_ignored() {
-        let (nodes, name) = one();
+        let (nodes, name) = table_with_one_node();
         assert!(nodes.concerns_server(&name, "c1", "die"));
         assert!(!nodes.concerns_server(&name, "c0", "destroy"));
         nodes.remove(&name);
@@ -181,7 +181,7 @@ mod tests {
 
     #[tokio::test]
     async fn job_events_are_not_server_events() {
-        let (nodes, name) = one();
+        let (nodes, name) = table_with_one_node();
         let ended = nodes.start_job("c1");
         assert!(!nodes.concerns_server(&name, "c1", "start"));
         assert!(!nodes.concerns_server(&name, "c1", "die"));

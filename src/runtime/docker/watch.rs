@@ -60,7 +60,7 @@ impl EngineWatch {
     pub(super) async fn run(mut self) {
         // The engine's clock may differ from this one, but there are no older events of this lab.
         let mut since = Timestamp::now();
-        let mut retry = every(RETRY_INTERVAL);
+        let mut retry = ticker(RETRY_INTERVAL);
         loop {
             let broken = self.listen(since).await;
             self.nodes.forget_cancelled_jobs();
@@ -101,7 +101,7 @@ impl EngineWatch {
         let docker = self.docker.clone();
         let mut events = Box::pin(docker.events(Some(options)));
         let mut pings = Box::pin(ping_until_lost(docker.clone()));
-        let mut counts = every(LIST_INTERVAL);
+        let mut counts = ticker(LIST_INTERVAL);
         loop {
             tokio::select! {
                 biased;
@@ -189,7 +189,7 @@ impl EngineWatch {
         // The state of a kept container says nothing about its server.
         let worked_on = |name: &NodeName| self.nodes.kept(name).is_some_and(|kept| !kept.is_serving());
         let known = listed.into_iter().filter_map(read_summary).filter(|(name, ..)| !worked_on(name));
-        Ok(known.filter(|(name, id, _)| self.nodes.concerns_server(name, id, "look")).collect())
+        Ok(known.filter(|(name, id, _)| self.nodes.concerns_server(name, id, "list")).collect())
     }
 
     async fn report_lost(&self, broken: &str, why: &str) {
@@ -199,7 +199,7 @@ impl EngineWatch {
 }
 
 /// Ticks immediately and then regularly; a late tick delays those after it.
-fn every(period: Duration) -> Interval {
+fn ticker(period: Duration) -> Interval {
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks
@@ -212,7 +212,7 @@ async fn engine_time(docker: &Docker) -> Timestamp {
 }
 
 async fn ping_until_lost(docker: Docker) -> String {
-    let mut ticks = every(PING_EVERY);
+    let mut ticks = ticker(PING_EVERY);
     loop {
         ticks.tick().await;
         if let Err(why) = ping(&docker).await {

@@ -61,7 +61,7 @@ fn data_dirs(lab: &Path) -> Vec<PathBuf> {
     nodes.chain([lab.to_owned()]).map(|node| node.join("data")).filter(|data| data.is_dir()).collect()
 }
 
-/// Removes a leftover after checking it again: it must still be what the list said, with the same owner, and an owner that was gone must not run.
+/// Removes a leftover after checking it again: it must still be as listed, with the same owner, and an owner that was gone must not run.
 pub fn remove(leftover: &Leftover) -> Result<()> {
     let dir = Path::new(&leftover.id);
     let what = format!("remove {}", leftover.name);

@@ -100,7 +100,7 @@ pub fn choose(requested: &Dirs, account: &OsUser) -> Result<Dirs> {
     };
     for dir in [templates(&dirs), labs(&dirs)] {
         create_dirs(&dir, account.open_mode()).failed(format!("create {}", dir.display()))?;
-        spread_below(&dir);
+        set_topdir_flag(&dir);
     }
     Ok(dirs)
 }
@@ -110,16 +110,16 @@ pub fn choose(requested: &Dirs, account: &OsUser) -> Result<Dirs> {
 /// For up to five minutes ext4 avoids the inodes of deleted files, and creating files near them becomes 20 times slower (1.1 s
 /// instead of 0.05 s for a data directory, Linux 6.18). So a new lab doesn't start where the last one was deleted.
 #[cfg(target_os = "linux")]
-fn spread_below(dir: &Path) {
+fn set_topdir_flag(dir: &Path) {
     use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
     let set = |file: fs::File| Ok(ioctl_setflags(&file, ioctl_getflags(&file)? | IFlags::TOPDIR)?);
     if let Err(error) = fs::File::open(dir).and_then(set) {
-        tracing::debug!(%error, folder = %dir.display(), "this file system doesn't support the TOPDIR flag");
+        tracing::debug!(%error, dir = %dir.display(), "this file system doesn't support the TOPDIR flag");
     }
 }
 
 #[cfg(not(target_os = "linux"))]
-fn spread_below(_folder: &Path) {}
+fn set_topdir_flag(_dir: &Path) {}
 
 /// All directories that earlier runs with the same request may have used.
 pub fn candidates(requested: &Dirs) -> Vec<Dirs> {
@@ -277,7 +277,7 @@ mod tests {
     #[test]
     fn failed_replacement_is_rolled_back() {
         let dir = tempfile::tempdir().expect("a directory");
-        let [new, target, old] = ["new", "place", "old"].map(|name| dir.path().join(name));
+        let [new, target, old] = ["new", "target", "old"].map(|name| dir.path().join(name));
         fs::create_dir(&target).expect("created");
         fs::write(target.join("a"), "1").expect("written");
         assert!(replace_dir(&new, &target, &old).is_err() && !old.exists());

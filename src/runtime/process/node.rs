@@ -1,4 +1,4 @@
-//! One node: its data directory, its port, and its server while that runs.
+//! One node: its data directory, its port, and its running server.
 
 use std::fs::File;
 use std::io::Write;
@@ -167,14 +167,14 @@ impl ProcessNode {
             }
             gone
         };
-        if !self.in_data("clear what an earlier server left", clear).await? {
+        if !self.with_data_dir("clear what an earlier server left", clear).await? {
             return Err(failed(format!("start {}", self.name), "processes of an earlier server are still there"));
         }
         Ok(())
     }
 
     /// Runs blocking work on the data directory.
-    async fn in_data<T: Send + 'static>(&self, what: &str, work: fn(&Path) -> T) -> Result<T> {
+    async fn with_data_dir<T: Send + 'static>(&self, what: &str, work: fn(&Path) -> T) -> Result<T> {
         let data = self.dirs.data.clone();
         blocking(what, move || work(&data)).await
     }
@@ -230,7 +230,7 @@ impl ProcessNode {
         }
         *killed = false;
         let (server, what) = (self.server(), format!("kill {}", self.name));
-        let gone = self.in_data(&what, |data| tree::kill(data, SIGNAL_TIMEOUT)).await?;
+        let gone = self.with_data_dir(&what, |data| tree::kill(data, SIGNAL_TIMEOUT)).await?;
         let noticed = match server {
             Some(server) => server.ends_within(SIGNAL_TIMEOUT).await,
             None => true,
@@ -244,7 +244,7 @@ impl ProcessNode {
     pub async fn freeze(&self) -> Result<()> {
         let what = format!("freeze {}", self.name);
         self.refuse_if_down(&what)?;
-        let frozen = self.in_data(&what, |data| tree::freeze(data, SIGNAL_TIMEOUT)).await?;
+        let frozen = self.with_data_dir(&what, |data| tree::freeze(data, SIGNAL_TIMEOUT)).await?;
         self.frozen.store(true, Ordering::Relaxed);
         if !frozen {
             return Err(failed(what, "not every process stopped").with_hint(format!("thaw {}", self.name)));
@@ -257,7 +257,7 @@ impl ProcessNode {
     pub async fn thaw(&self) -> Result<()> {
         let what = format!("thaw {}", self.name);
         self.refuse_if_down(&what)?;
-        if !self.in_data(&what, |data| tree::thaw(data, SIGNAL_TIMEOUT)).await? {
+        if !self.with_data_dir(&what, |data| tree::thaw(data, SIGNAL_TIMEOUT)).await? {
             return Err(failed(what, "some processes stay stopped"));
         }
         if self.frozen.swap(false, Ordering::Relaxed) {
@@ -324,7 +324,7 @@ impl ProcessNode {
         self.kill().await?;
         let guard = self.gate.lock().await;
         self.kill().await?;
-        self.in_data("release shared memory", tree::release_shared_memory).await?;
+        self.with_data_dir("release shared memory", tree::release_shared_memory).await?;
         Ok(guard)
     }
 }

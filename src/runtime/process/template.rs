@@ -66,7 +66,7 @@ pub async fn prepare(machine: &Machine, template: &TemplateSpec, progress: &Prog
     let report = |step: &str| drop(progress.send(format!("building the template: {step}")));
     report("initdb");
     pending.initdb(template).await?;
-    let conf = format!("{}{}", few_workers(machine.programs.major()), template.conf);
+    let conf = format!("{}{}", io_worker_conf(machine.programs.major()), template.conf);
     append_conf(&pending.data.join("postgresql.conf"), &conf).failed("write the template's postgresql.conf")?;
     if !template.sql.trim().is_empty() {
         report("roles and tables");
@@ -77,7 +77,7 @@ pub async fn prepare(machine: &Machine, template: &TemplateSpec, progress: &Prog
 }
 
 /// From PostgreSQL 18 on, separate I/O workers read and write: three by default (19: two, and more on demand) for each of many small servers.
-fn few_workers(major: u32) -> &'static str {
+fn io_worker_conf(major: u32) -> &'static str {
     match major {
         ..18 => "",
         18 => "io_workers = 1\n",
@@ -101,7 +101,7 @@ pub fn name_of(cache_path: &Path) -> Option<String> {
 /// Removes a quarter of all files, which a server recreates when it needs them: the free space maps (`_fsm`), the
 /// visibility maps (`_vm`; without one the server looks at the table itself: manual, "Free Space Map", "Visibility Map"),
 /// and what every start discards: the relation cache, and the statistics from the build.
-fn remove_hints(data: &Path) -> io::Result<()> {
+fn remove_rebuildable_files(data: &Path) -> io::Result<()> {
     let databases = fs::read_dir(data.join("base"))?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     for dir in databases.into_iter().chain([data.join("global")]) {
         for entry in fs::read_dir(dir)? {
@@ -239,7 +239,7 @@ fn move_into_cache(dir: &Path, cache_path: &Path, recipe: Recipe, account: &OsUs
     let (data, staged) = (dir.join("data"), dir.join("made"));
     write_atomic(&data.join("pg_hba.conf"), recipe.template.hba.as_bytes(), 0o600, Some(account))?;
     drop(fs::remove_file(data.join("postmaster.opts")));
-    remove_hints(&data)?;
+    remove_rebuildable_files(&data)?;
     create_dir(&staged, account.open_mode())?;
     let file = TemplateFile { size: size_of(&data)?, boot_id: owner::boot_id(), recipe };
     write_atomic(&staged.join(TEMPLATE_FILE), &serde_json::to_vec_pretty(&file)?, 0o600, None)?;
@@ -260,7 +260,7 @@ impl Drop for PendingTemplate<'_> {
         tree::kill(&self.data, KILL_TIMEOUT);
         tree::release_shared_memory(&self.data);
         if let Err(error) = directories::remove_lab(&self.dir) {
-            tracing::warn!(%error, folder = %self.dir.display(), "the template's temporary directory stays");
+            tracing::warn!(%error, dir = %self.dir.display(), "the template's temporary directory stays");
         }
     }
 }

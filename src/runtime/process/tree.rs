@@ -66,8 +66,11 @@ fn send(pid: Pid, _process: &Process, signal: Signal) -> bool {
 /// All processes in this data directory and their descendants, the postmaster first.
 pub fn of(data: &Path) -> Vec<Process> {
     let all = if cfg!(target_os = "linux") { all_in_proc() } else { from_ps() };
-    let mut inside: BTreeSet<i32> =
-        all.iter().filter(|one| is_program(&one.stat.name) && works_in(one.pid, data)).map(|one| one.pid).collect();
+    let mut inside: BTreeSet<i32> = all
+        .iter()
+        .filter(|one| is_program(&one.stat.name) && has_working_dir(one.pid, data))
+        .map(|one| one.pid)
+        .collect();
     while let Some(child) = all.iter().find(|one| inside.contains(&one.stat.parent) && !inside.contains(&one.pid)) {
         inside.insert(child.pid);
     }
@@ -82,7 +85,7 @@ fn is_program(name: &str) -> bool {
     name == "postgres" || name == "initdb" || name.starts_with("pg_")
 }
 
-fn works_in(pid: i32, data: &Path) -> bool {
+fn has_working_dir(pid: i32, data: &Path) -> bool {
     if !cfg!(target_os = "linux") {
         return lock_file(data).is_some_and(|lock| lock.pid == pid);
     }

@@ -30,7 +30,7 @@ pub fn certain_refusal(run: &DryRun, command: &Command) -> Option<String> {
     for primary in possible_primaries(run, &facts) {
         for state in [NodeState::Running, NodeState::Frozen, NodeState::Exited(None)] {
             for (role, is_healthy) in [Role::Standby, Role::Primary].into_iter().flat_map(|r| [(r, true), (r, false)]) {
-                let lab = guessed(run, &facts, &Guess { primary, state: state.clone(), role, is_healthy });
+                let lab = lab_for_guess(run, &facts, &Guess { primary, state: state.clone(), role, is_healthy });
                 first.get_or_insert(admit(lab.first(), command).err()?);
             }
         }
@@ -54,7 +54,7 @@ fn possible_primaries<'a>(run: &'a DryRun, facts: &CommandFacts) -> Vec<&'a Node
 
 /// The lab as it is if the guess is right. No file says whether a standby has lost its slot, or has too low a setting: only a fault-free
 /// cluster, for a command that names no node, is assumed healthy.
-fn guessed(run: &DryRun, facts: &CommandFacts, guess: &Guess<'_>) -> Lab {
+fn lab_for_guess(run: &DryRun, facts: &CommandFacts, guess: &Guess<'_>) -> Lab {
     let is_healthy = guess.is_healthy || (facts.names.is_empty() && run.is_fault_free());
     let mut lab = run.lab.clone();
     let group = &mut lab.groups[0];

@@ -31,7 +31,7 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
     if script.reread.is_none() {
         if let Some(command) = script.suspended_by(model.shared.now) {
             let text = format!(" resets the lab for the lesson: you ran `{command}`");
-            return words(widgets::badge("Space", theme.badge_good), &text, width, theme);
+            return badged_lines(widgets::badge("Space", theme.badge_good), &text, width, theme);
         }
         if let Some(wanted) = script.expected_command() {
             let how = instructions_for(wanted, model, view);
@@ -42,21 +42,21 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
                 }
                 None => format!(" {how}. Space: the lab does it"),
             };
-            return words(widgets::badge("Your turn", theme.badge_good), &text, width, theme);
+            return badged_lines(widgets::badge("Your turn", theme.badge_good), &text, width, theme);
         }
     }
     let tool = script.text_step().and_then(|step| binding_by_label(step.tool.as_ref()?));
     let tool = tool.filter(|_| matches!(script.progress, StepProgress::Reading(_)) && script.reread.is_none());
     let mut lines = tool.map_or_else(Vec::new, |row| {
         let on = if row.group == KeyCategory::Node { " on the selected server" } else { "" };
-        words(Span::styled("Try ", theme.strong), &format!("`{}`{on}: {}", row.keys[0], row.help), width, theme)
+        badged_lines(Span::styled("Try ", theme.strong), &format!("`{}`{on}: {}", row.keys[0], row.help), width, theme)
     });
     lines.push(progress_line(script, model, width, view));
     lines
 }
 
 /// Text after a badge; what is between backticks is a key, or to be typed.
-fn words(badge: Span<'static>, text: &str, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+fn badged_lines(badge: Span<'static>, text: &str, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let parts = text.split('`').enumerate();
     let spans = parts.map(|(n, part)| Span::styled(part, if n % 2 == 1 { theme.key } else { Style::new() }));
     prose::wrap_spans(&std::iter::once(badge).chain(spans).collect::<Vec<_>>(), width, 1)
@@ -78,7 +78,7 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
             let text = if hints_left(script) { " answers, H gives a hint" } else { " answers" };
             return prompt(&format!("1 to {}", question.choices.len()), text, "", theme);
         }
-        (Some(_), StepProgress::Reading(_)) if script.interactive => return reading(script, model, width, theme),
+        (Some(_), StepProgress::Reading(_)) if script.interactive => return reading_line(script, model, width, theme),
         (Some(StepKind::Do(commands)), StepProgress::Running { index, since, .. }) => {
             format!("{}  {}", commands.get(*index).map(ToString::to_string).unwrap_or_default(), age(since))
         }
@@ -113,7 +113,7 @@ fn hints_left(script: &Script) -> bool {
     script.step().is_some_and(|step| step.hints.len() > script.hints)
 }
 
-fn reading(script: &Script, model: Model, width: usize, theme: &Theme) -> Line<'static> {
+fn reading_line(script: &Script, model: Model, width: usize, theme: &Theme) -> Line<'static> {
     let left = script.autoplay_countdown(model.shared.now).map(|(left, _)| left.div_ceil(1_000));
     let (badge, text, more) = match left {
         Some(left) => ("auto", format!(" continues in {left} s"), "   Space: now   A: autoplay off"),

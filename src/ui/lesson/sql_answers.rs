@@ -27,7 +27,6 @@ struct NodeResult<'a> {
 /// SQL that ran for a text, for readers elsewhere than on the screen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExecutedSql {
-    /// The statement.
     pub statement: String,
     /// Who answered, with what, and whether it is an error.
     pub answers: Vec<(String, String, bool)>,
@@ -77,7 +76,7 @@ fn rows<'a>(script: &'a Script, model: Model) -> Vec<StatementRow<'a>> {
 /// statements without rows go first.
 pub(super) fn lines(script: &Script, model: Model, (width, most): (usize, usize), theme: &Theme) -> Vec<Line<'static>> {
     let mut rows = rows(script, model);
-    let whole: Vec<Line<'static>> = rows.iter().flat_map(|row| row.whole(width, theme)).collect();
+    let whole: Vec<Line<'static>> = rows.iter().flat_map(|row| row.full_lines(width, theme)).collect();
     if whole.len() <= most {
         return whole;
     }
@@ -85,7 +84,7 @@ pub(super) fn lines(script: &Script, model: Model, (width, most): (usize, usize)
         let bare = rows.iter().position(|row| row.answers.iter().all(|answer| !answer.has_rows && !answer.is_error));
         rows.remove(bare.unwrap_or(0));
     }
-    rows.iter().map(|row| row.short(width, theme)).collect()
+    rows.iter().map(|row| row.clipped_line(width, theme)).collect()
 }
 
 impl StatementRow<'_> {
@@ -104,7 +103,7 @@ impl StatementRow<'_> {
     }
 
     /// In one line, or with the answer on a line of its own.
-    fn whole(&self, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+    fn full_lines(&self, width: usize, theme: &Theme) -> Vec<Line<'static>> {
         let (mut all, after) = self.spans(theme);
         all.push(Span::styled(in_one_line(self.statement), theme.code));
         if prose::width_of(&all) + prose::width_of(&after) < width {
@@ -119,7 +118,7 @@ impl StatementRow<'_> {
     }
 
     /// In one line, cut short. Of an error the code is enough.
-    fn short(&self, width: usize, theme: &Theme) -> Line<'static> {
+    fn clipped_line(&self, width: usize, theme: &Theme) -> Line<'static> {
         let (mut all, after) = self.spans(theme);
         let taken = prose::width_of(&all) + prose::width_of(&after);
         let least = if self.answers.iter().any(|answer| answer.is_error) { width / 2 } else { width / 5 };

@@ -30,7 +30,7 @@ pub fn words(lab: &Lab) -> Option<LessonText> {
     let step = script.text_step()?;
     let kind = step.word();
     let values = lab.metrics();
-    let metrics = step.show.iter().filter(|_| kind != "ask").filter_map(|figure| values.get(&figure.to_string()));
+    let metrics = step.show.iter().filter(|_| kind != "ask").filter_map(|metric| values.get(&metric.to_string()));
     let answered = if let StepKind::Reveal(of) = step.kind { Some(of) } else { None };
     Some(LessonText {
         kind,

@@ -122,7 +122,7 @@ fn clients(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], at: us
     let over = tree.branches[at].parent.is_none() && rect.y > area.y;
     let available = if over { to_next_box(boxes, at) } else { usize::from(rect.width).saturating_sub(2) };
     let available = available.saturating_sub(prose::width("▼ clients "));
-    let remark = tree.clients_remark(at, available);
+    let remark = tree.clients_label(at, available);
     let Some((sign, style)) = tree.clients_sign(at, '▼', remark.is_some(), theme) else { return };
     let text = format!("{sign} clients {}", prose::clip(&remark.unwrap_or_default(), available));
     if over {
@@ -154,7 +154,7 @@ fn links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], parent: 
         }
         // Up to the next box's stem. A fault is worth a warning even where bytes still flow.
         let available = to_next_box(boxes, child).saturating_sub(4);
-        let remark = tree.link_remark(child, available);
+        let remark = tree.upstream_label(child, available);
         let style =
             if remark.is_none() || subscription == StreamState::Cut { subscription.style(theme) } else { theme.warn };
         put(

@@ -40,11 +40,11 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, view: &View,
             let with_fork = fork_of(tree.model, tree.node(at), header).map(|fork| joined(&[&note, &fork]));
             let note = prose::first_fitting(with_fork, available).unwrap_or(note);
             let below = if tree.children(at).next().is_some() { "┃ " } else { "  " };
-            let stems = span!(theme.dim; "{}{below}", stems(tree, at));
+            let stems = span!(theme.dim; "{}{below}", tree_guides(tree, at));
             let second = line![" ", stems, Span::styled(note, card.warning.unwrap_or(theme.dim))];
             widgets::line(buf, widgets::below(rect, 1), second);
         } else {
-            first.push(Span::styled(fitted(&note, available, rect.width), card.warning.unwrap_or_default()));
+            first.push(Span::styled(fit_note(&note, available, rect.width), card.warning.unwrap_or_default()));
         }
         widgets::line(buf, rect, first);
     }
@@ -52,8 +52,8 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, view: &View,
 
 /// What is wrong with the link and with the clients' route comes before the node's own note; shortened if space is tight.
 fn note(tree: &NodeTree, at: usize, own: &str, available: usize) -> String {
-    let link = tree.link_remark(at, 0).unwrap_or_default();
-    let Some(clients) = tree.clients_remark(at, 0) else { return joined(&[&link, own]) };
+    let link = tree.upstream_label(at, 0).unwrap_or_default();
+    let Some(clients) = tree.clients_label(at, 0) else { return joined(&[&link, own]) };
     let clients = format!("clients {clients}");
     let wanted = [joined(&[&link, &clients, own]), joined(&[&link, &clients])];
     let least = if link.is_empty() { clients } else { joined(&[&link, own]) };
@@ -61,7 +61,7 @@ fn note(tree: &NodeTree, at: usize, own: &str, available: usize) -> String {
 }
 
 /// The note behind the head, in a list of this `width`; where it doesn't fit, its first part, which matters most.
-fn fitted(note: &str, available: usize, width: u16) -> String {
+fn fit_note(note: &str, available: usize, width: u16) -> String {
     let firsts = [", ", ": ", " · "].into_iter().filter_map(|end| note.split_once(end).map(|(first, _)| first));
     let fits = prose::first_fitting(std::iter::once(note).chain(firsts), available);
     // Half a word is useless.
@@ -76,9 +76,11 @@ fn joined(texts: &[&str]) -> String {
 }
 
 /// The lines that continue below a node, to later siblings of its ancestors and of its own.
-fn stems(tree: &NodeTree, at: usize) -> String {
+fn tree_guides(tree: &NodeTree, at: usize) -> String {
     let branch = &tree.branches[at];
-    branch.parent.map_or_else(String::new, |parent| stems(tree, parent) + if branch.last { "    " } else { "┃   " })
+    branch
+        .parent
+        .map_or_else(String::new, |parent| tree_guides(tree, parent) + if branch.last { "    " } else { "┃   " })
 }
 
 fn arrow(tree: &NodeTree, at: usize, theme: &Theme) -> Vec<Span<'static>> {
@@ -91,7 +93,7 @@ fn arrow(tree: &NodeTree, at: usize, theme: &Theme) -> Vec<Span<'static>> {
         StreamState::Gone => "┄  ",
     };
     let joint = if tree.branches[at].last { "┗" } else { "┣" };
-    vec![Span::styled(stems(tree, parent) + joint, theme.dim), Span::styled(line, subscription.style(theme))]
+    vec![Span::styled(tree_guides(tree, parent) + joint, theme.dim), Span::styled(line, subscription.style(theme))]
 }
 
 fn head(card: &NodeCard, rect: Rect, depth: usize, theme: &Theme) -> Vec<Span<'static>> {

@@ -35,7 +35,7 @@ pub(super) struct GroupArea {
 /// An area for each group; below them, why changes can't be applied.
 pub(super) fn parts(inner: Rect, lab: &Lab, view: &View) -> (Vec<GroupArea>, Rect) {
     let why = (apply_errors(lab, usize::from(inner.width), &view.theme).len() as u16).min(inner.height / 3);
-    // An arrow shows what fails, too: the reasons give way to the drawing.
+    // An arrow shows what fails, too: the drawing takes priority over the reasons.
     let hides_ring = ring(widgets::top(inner, inner.height - why), lab).is_none() && ring(inner, lab).is_some();
     let above = if hides_ring { inner } else { widgets::top(inner, inner.height - why) };
     let drawn = columns(above, lab, ARROW).or_else(|| ring(above, lab)).or_else(|| columns(above, lab, 0));
@@ -101,7 +101,7 @@ fn rows(area: Rect, lab: &Lab, view: &View) -> Vec<GroupArea> {
             // Beside the name and role of its primary.
             let available = area.width.saturating_sub(NAMED);
             let taken =
-                incoming_in_words(model, available, &view.theme).map_or(0, |(text, _)| prose::width(&text) as u16 + 1);
+                describe_incoming(model, available, &view.theme).map_or(0, |(text, _)| prose::width(&text) as u16 + 1);
             let free = area.width - taken;
             (Rect { width: free, ..whole }, Rect { x: area.x + free, width: taken, height: lines.min(1), y })
         };
@@ -116,7 +116,7 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, lab: &Lab, view: &View) -> b
     let (parts, foot) = parts(inner, lab, view);
     let area = Rect { height: inner.height - foot.height, ..inner };
     let boxes: Vec<Rect> = parts.iter().map(|part| part.area).collect();
-    if ring::layout(area, lab).is_some_and(|places| places == boxes) {
+    if ring::layout(area, lab).is_some_and(|areas| areas == boxes) {
         ring::render(buf, area, &boxes, lab, view);
     } else {
         for (model, part) in lab.iter().zip(&parts) {
@@ -139,21 +139,25 @@ fn group(buf: &mut Buffer, part: &GroupArea, model: Model, view: &View) {
     if !part.boxes.is_empty() {
         let area = Rect { height: part.incoming.y.saturating_sub(part.area.y), ..part.area };
         graph::render(buf, area, &tree, &part.boxes, view, "");
-        widgets::lines(buf, part.incoming, model.incoming().map(|subscription| inflow(model, subscription, theme)));
+        widgets::lines(
+            buf,
+            part.incoming,
+            model.incoming().map(|subscription| subscription_line(model, subscription, theme)),
+        );
         return;
     }
     list::render(buf, part.area, &tree, view, "");
     // Indented like the second line of a node, where it has a line of its own.
     let indent = if part.incoming.x == part.area.x { "   " } else { " " };
     if let Some((text, style)) =
-        incoming_in_words(model, part.incoming.width.saturating_sub(indent.len() as u16), theme)
+        describe_incoming(model, part.incoming.width.saturating_sub(indent.len() as u16), theme)
     {
         widgets::line(buf, part.incoming, Line::styled(format!("{indent}{text}"), style));
     }
 }
 
 /// "◀ b streaming"
-fn inflow(model: Model, subscription: &SubscriptionStatus, theme: &Theme) -> Line<'static> {
+fn subscription_line(model: Model, subscription: &SubscriptionStatus, theme: &Theme) -> Line<'static> {
     let arrow = SubscriptionArrow::of(model.shared, subscription, theme);
     line![
         span!(arrow.style; " {} ", arrow.ends[1]),
@@ -163,7 +167,7 @@ fn inflow(model: Model, subscription: &SubscriptionStatus, theme: &Theme) -> Lin
 }
 
 /// What a group gets: "gets b, c · misses d (cut)"; where that is too long, only what it misses.
-fn incoming_in_words(model: Model, available: u16, theme: &Theme) -> Option<(String, Style)> {
+fn describe_incoming(model: Model, available: u16, theme: &Theme) -> Option<(String, Style)> {
     let arrows = model
         .incoming()
         .map(|subscription| (subscription.from.as_str(), SubscriptionArrow::of(model.shared, subscription, theme)));

@@ -69,7 +69,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rec
 
 /// The clients, where they write or their route has a fault.
 fn clients(tree: &NodeTree, at: usize, available: usize, theme: &Theme) -> Option<(String, Style)> {
-    let remark = tree.clients_remark(at, available);
+    let remark = tree.clients_label(at, available);
     let (sign, style) = tree.clients_sign(at, '▲', remark.is_some(), theme)?;
     let texts = remark.map(|remark| format!("{sign} clients {remark}")).into_iter().chain([format!("{sign} clients")]);
     Some((prose::first_fitting(texts, available)?, style))
@@ -83,17 +83,17 @@ fn remark(tree: &NodeTree, at: usize, available: usize, theme: &Theme) -> Option
         return clients(tree, at, available, theme)
             .or_else(|| is_cut_off().then(|| ("╳ cut off".to_owned(), theme.bad)));
     }
-    if let Some(remark) = tree.link_remark(at, available) {
+    if let Some(remark) = tree.upstream_label(at, available) {
         return Some((
-            whole_words(&remark, available),
+            truncate_at_word(&remark, available),
             if tree.subscription(at) == StreamState::Cut { theme.bad } else { theme.warn },
         ));
     }
-    tree.clients_remark(at, available).map(|remark| (prose::clip(&format!("clients {remark}"), available), theme.warn))
+    tree.clients_label(at, available).map(|remark| (prose::clip(&format!("clients {remark}"), available), theme.warn))
 }
 
 /// As much as fits: a clipped number would read as another one.
-fn whole_words(text: &str, available: usize) -> String {
+fn truncate_at_word(text: &str, available: usize) -> String {
     let ends = text.match_indices(' ').map(|(at, _)| at).chain([text.len()]);
     let fits = prose::first_fitting(ends.rev().map(|end| text[..end].trim_end_matches(" +")), available);
     fits.map_or_else(|| prose::clip(text, available), str::to_owned)
@@ -133,7 +133,7 @@ pub(super) fn draw_box(buf: &mut Buffer, tree: &NodeTree, boxes: &[Rect], at: us
     }
     // Nodes without a box have a line each at the end of this one.
     let taken = lines.len() + tree.branches.len() - boxes.len();
-    lines.extend(inside(&card, available, usize::from(inner.height).saturating_sub(taken), theme));
+    lines.extend(card_lines(&card, available, usize::from(inner.height).saturating_sub(taken), theme));
     widgets::lines(buf, inner, lines);
 }
 
@@ -151,7 +151,7 @@ fn head(card: &NodeCard, available: usize) -> (String, bool) {
 }
 
 /// The position first, then what the node does, then its timeline, as far as there are lines.
-fn inside(card: &NodeCard, available: usize, height: usize, theme: &Theme) -> Vec<Line<'static>> {
+fn card_lines(card: &NodeCard, available: usize, height: usize, theme: &Theme) -> Vec<Line<'static>> {
     let full = format!("{} {}{}", card.lsn, card.timeline, card.began_by);
     let short = format!("{} {}", card.lsn, card.timeline);
     let together = prose::first_fitting([full, short], available);

@@ -16,7 +16,6 @@ use crate::ui::windows::cursor::wrapped_index;
 /// Bytes of WAL. A dying primary may send one standby a heartbeat (200) or a commit more: the journal says so, but no question is asked.
 const NEGLIGIBLE_WAL_BYTES: u64 = 4_096;
 
-/// What is asked.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Confirmation {
     /// Whether to run this command.
@@ -56,7 +55,7 @@ impl ConfirmWindow {
         }
     }
 
-    fn decided(&self, letter: char) -> Option<Intent> {
+    fn intent_for_key(&self, letter: char) -> Option<Intent> {
         match (&self.question, letter) {
             (Confirmation::Run(command), 'y') => Some(Intent::Command(command.clone())),
             (Confirmation::Next(next), 'y') => Some(Intent::Quit(QuitMode::Next(next.clone()))),
@@ -98,9 +97,11 @@ impl Window for ConfirmWindow {
         match key {
             Key::Left | Key::Up | Key::BackTab => self.choice = wrapped_index(self.choice, -1, choices.len()),
             Key::Right | Key::Down | Key::Tab => self.choice = wrapped_index(self.choice, 1, choices.len()),
-            Key::Enter => return WindowOutcome::Close(self.decided(choices[self.choice.min(choices.len() - 1)].0)),
+            Key::Enter => {
+                return WindowOutcome::Close(self.intent_for_key(choices[self.choice.min(choices.len() - 1)].0));
+            }
             Key::Char(c) if choices.iter().any(|(letter, _)| *letter == c.to_ascii_lowercase()) => {
-                return WindowOutcome::Close(self.decided(c.to_ascii_lowercase()));
+                return WindowOutcome::Close(self.intent_for_key(c.to_ascii_lowercase()));
             }
             _ => {}
         }

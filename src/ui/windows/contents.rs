@@ -147,7 +147,7 @@ fn rows(script: &Script) -> Vec<ContentsRow<'_>> {
 
 fn draw_step(buf: &mut Buffer, area: Rect, (at, step): (usize, &Step), selected: bool, script: &Script, theme: &Theme) {
     let state = StepState::of(script, at);
-    let (word, text) = word_and_text(script, at, step, state);
+    let (word, text) = kind_and_text(script, at, step, state);
     let (glyph, style, plain) = match state {
         StepState::Done => ("✔", theme.good, Style::new()),
         StepState::Failed => ("✖", theme.bad, theme.bad),
@@ -164,7 +164,7 @@ fn draw_step(buf: &mut Buffer, area: Rect, (at, step): (usize, &Step), selected:
 }
 
 /// What a step is, and as much of its text as may be known by now.
-fn word_and_text(script: &Script, at: usize, step: &Step, state: StepState) -> (&'static str, String) {
+fn kind_and_text(script: &Script, at: usize, step: &Step, state: StepState) -> (&'static str, String) {
     let is_open = matches!(state, StepState::Coming | StepState::Here);
     let detail = script.results.get(at).map_or("", |r| r.detail.as_str());
     let text = match &step.kind {

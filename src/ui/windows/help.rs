@@ -45,7 +45,6 @@ pub struct HelpWindow {
     pub rows: &'static [KeyBinding],
     /// Whether the glossary is shown.
     pub shows_glossary: bool,
-    /// The search.
     pub filter: InputLine,
     /// First line shown.
     pub scroll: usize,

@@ -73,7 +73,7 @@ impl RuleWindow {
     }
 
     /// The SQL that sets the rule, and what it means.
-    fn meaning(&self, buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) {
+    fn draw_explanation(&self, buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) {
         let (rule, width) = (self.rule(), usize::from(area.width));
         let sql = format!("ALTER SYSTEM SET synchronous_standby_names = '{}'", rule.setting());
         let rest = widgets::lines(buf, area, prose::wrap(&sql, theme.code, width));
@@ -98,7 +98,7 @@ impl Window for RuleWindow {
         lines.push(self.row(1, theme, "how many", &k, "must confirm before a commit returns"));
         lines.push(Line::default());
         // Only the server's own name gives no sync candidate: an unknown name gives one without a standby.
-        let is_own = |name: &str| name != "*" && model.sync_candidates(&alone(name)).is_empty();
+        let is_own = |name: &str| name != "*" && model.sync_candidates(&single_standby_rule(name)).is_empty();
         for (i, (name, listed)) in self.names.iter().enumerate() {
             let priority = self.names.iter().take(i + 1).filter(|(n, on)| *on && !is_own(n)).count();
             let tick = if *listed { format!("[✔] {name}") } else { format!("[ ] {name}") };
@@ -108,7 +108,7 @@ impl Window for RuleWindow {
                 (2, true) => "counts like the others",
                 _ => "",
             };
-            let note = match model.sync_candidates(&alone(name)).first() {
+            let note = match model.sync_candidates(&single_standby_rule(name)).first() {
                 _ if is_own(name) => "the server itself: never counts",
                 Some(first) if first.state.is_none() => "no standby has this name",
                 _ => order,
@@ -116,7 +116,7 @@ impl Window for RuleWindow {
             lines.push(self.row(i + 2, theme, "", &tick, note));
         }
         let rest = widgets::lines(buf, inner, lines);
-        self.meaning(buf, widgets::below(rest, 1), model, theme);
+        self.draw_explanation(buf, widgets::below(rest, 1), model, theme);
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
@@ -146,6 +146,6 @@ impl Window for RuleWindow {
 }
 
 /// A rule of this name only, to look at one sync candidate.
-fn alone(name: &str) -> SyncRule {
+fn single_standby_rule(name: &str) -> SyncRule {
     SyncRule::Any(1, vec![name.to_owned()])
 }

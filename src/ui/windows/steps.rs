@@ -68,7 +68,7 @@ impl Window for StepsWindow {
                 lines.extend(prose::wrap_spans(&[Span::styled("▸ ", theme.key), span!("{step}")], width, 2));
             }
             lines.push(Line::default());
-            lines.extend(prose::wrap(remark(steps, model), theme.dim, width));
+            lines.extend(prose::wrap(manual_steps_note(steps, model), theme.dim, width));
         }
         widgets::page(buf, inner, lines, self.scroll);
     }
@@ -88,7 +88,7 @@ impl Window for StepsWindow {
 }
 
 /// How the steps compare with what the user would do by hand.
-fn remark(steps: &[ExactStep], model: Model) -> &'static str {
+fn manual_steps_note(steps: &[ExactStep], model: Model) -> &'static str {
     if steps.iter().any(|step| matches!(step, ExactStep::RealWorld(_))) {
         "The lab's own relays did this. Between real servers, the commands in parentheses do the same."
     } else if model.shared.has_shell_commands() {

@@ -20,19 +20,19 @@ fn clean_reports_an_unreachable_engine() {
             let out = replab(words, |command| _ = command.env("DOCKER_HOST", &host));
             assert_eq!(out.code, 4, "{host} {words:?}: {}{}", out.out, out.err);
             assert!(!out.out.contains("nothing was left"), "{host}: {}", out.out);
-            for part in ["the Docker engine was not looked at: ", why] {
+            for part in ["the Docker engine was not checked: ", why] {
                 assert!(out.err.to_lowercase().contains(&part.to_lowercase()), "{host}: no {part} in {}", out.err);
             }
         }
     }
 }
 
-/// A build that was killed leaves its directory; what only looks like one isn't touched.
+/// A build that was killed leaves its directory; similarly named paths aren't touched.
 #[test]
 fn clean_removes_what_a_killed_image_build_left() {
-    let place = tempfile::tempdir().unwrap();
+    let tmp = tempfile::tempdir().unwrap();
     let mine = |name: &str| {
-        let dir = place.path().join(name);
+        let dir = tmp.path().join(name);
         std::fs::create_dir_all(dir.join("root/etc")).unwrap();
         std::fs::set_permissions(&dir, std::fs::Permissions::from_mode(0o700)).unwrap();
         std::fs::write(dir.join("root/etc/passwd"), "x").unwrap();
@@ -41,9 +41,9 @@ fn clean_removes_what_a_killed_image_build_left() {
     let left = mine("replab-image.replab_test_1.a1B2c3D4");
     let (other, open) = (mine("replab-image.mine"), mine("replab-image.replab_test_1.00000000"));
     std::fs::set_permissions(&open, std::fs::Permissions::from_mode(0o777)).unwrap();
-    let link = place.path().join("replab-image.replab_test_1.11111111");
+    let link = tmp.path().join("replab-image.replab_test_1.11111111");
     std::os::unix::fs::symlink(&other, &link).unwrap();
-    let clean = |words: &[&str]| replab(words, |command| _ = command.env("TMPDIR", place.path()));
+    let clean = |words: &[&str]| replab(words, |command| _ = command.env("TMPDIR", tmp.path()));
     let text = format!("image build {}\n", left.display());
     let would = clean(&["clean", "--dry-run"]);
     assert!(would.code == 0 && would.out.contains(&format!("would remove {text}")), "{}{}", would.out, would.err);

@@ -10,7 +10,7 @@ use crate::support::env::TestEnv;
 #[test]
 fn invalid_file_exits_3_with_error_position() {
     let head = "title = \"T\"\nsummary = \"S\"\n";
-    for (verb, text, place, part) in [
+    for (verb, text, position, part) in [
         ("play", format!("{head}[[step]]\ndo = \"frezze s1\"\n"), ":4:7:", "did you mean `freeze`"),
         ("play", "title = \"T\n".to_owned(), ":1:11:", "invalid basic string"),
         ("play", format!("{head}[writer]\nclients = 99\n"), ":4:11:", "from 0 to 64"),
@@ -23,7 +23,7 @@ fn invalid_file_exits_3_with_error_position() {
         let words: Vec<&str> = verb.split(' ').chain([file]).collect();
         let out = plain(&words);
         assert_eq!((out.code, out.out.as_str()), (3, ""), "{text}: {}", out.err);
-        for part in [&format!("{file}{place}"), part, "^"] {
+        for part in [&format!("{file}{position}"), part, "^"] {
             assert!(out.err.contains(part), "{text}: no {part} in {}", out.err);
         }
     }
@@ -32,10 +32,7 @@ fn invalid_file_exits_3_with_error_position() {
 #[test]
 fn check_reports_all_errors_and_starts_nothing() {
     let good = plain(&["check", "01", "sync-blocks"]);
-    assert_eq!(
-        (good.code, good.out.as_str(), good.err.as_str()),
-        (0, "01: no mistakes\nsync-blocks: no mistakes\n", "")
-    );
+    assert_eq!((good.code, good.out.as_str(), good.err.as_str()), (0, "01: no errors\nsync-blocks: no errors\n", ""));
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("bad.toml");
     std::fs::write(
@@ -45,11 +42,11 @@ fn check_reports_all_errors_and_starts_nothing() {
     .unwrap();
     let file = file.to_str().unwrap();
     let bad = plain(&["check", file, "01"]);
-    assert_eq!((bad.code, bad.out.as_str()), (3, "01: no mistakes\n"), "{}", bad.err);
+    assert_eq!((bad.code, bad.out.as_str()), (3, "01: no errors\n"), "{}", bad.err);
     for part in [
-        ":4:19: there is no command `kil`; did you mean `kill`?",
+        ":4:19: unknown command `kil`; did you mean `kill`?",
         ":6:9: warning: a wait without a deadline",
-        "1 mistake, 1 warning",
+        "1 error, 1 warning",
     ] {
         assert!(bad.err.contains(part), "no {part} in {}", bad.err);
     }
@@ -61,7 +58,7 @@ fn check_reports_all_errors_and_starts_nothing() {
     assert!(unread.len() == 1 && unread[0]["line"].is_null(), "{unread:?}");
     std::fs::write(file, b"title = \"T\"\nsummary = \"\xff\"\n").unwrap();
     let binary = plain(&["check", file]);
-    assert!(binary.code == 3 && binary.err.contains(":2:12: this is no UTF-8"), "{}", binary.err);
+    assert!(binary.code == 3 && binary.err.contains(":2:12: invalid UTF-8"), "{}", binary.err);
     let endless = plain(&["check", "/dev/zero"]);
     assert!(endless.code == 2 && endless.err.contains("a device, not a regular file"), "{}", endless.err);
     let schema: serde_json::Value = serde_json::from_str(&plain(&["schema"]).out).expect("JSON");
@@ -81,7 +78,7 @@ fn play_rejects_what_check_rejects() {
     }
     let doubtful = plain(&["check", &format!("{here}/a-wait-without-a-deadline.toml")]);
     assert_eq!(doubtful.code, 0, "{}", doubtful.err);
-    assert!(doubtful.out.ends_with(": no mistakes, 2 warnings\n"), "{}", doubtful.out);
+    assert!(doubtful.out.ends_with(": no errors, 2 warnings\n"), "{}", doubtful.out);
 }
 
 /// Reading a pipe without a writer would block forever.
@@ -100,7 +97,7 @@ fn non_regular_files_are_rejected() {
         let out = plain(words);
         assert!(out.code == 2 && out.err.contains("it is a pipe, not a regular file"), "{words:?}: {}", out.err);
     }
-    assert!(plain(&["check", &format!("{dir}/")]).err.contains("a folder, not a regular file"));
+    assert!(plain(&["check", &format!("{dir}/")]).err.contains("a directory, not a regular file"));
 }
 
 #[test]
@@ -110,7 +107,7 @@ fn conflicting_options_are_rejected() {
     let two = plain(&["export", "01", "--svg", "1s", "--svg", "2s", "-o", out.to_str().unwrap()]);
     assert!(two.code == 2 && two.err.contains("-o names one file") && !out.exists(), "{}", two.err);
     let recorded = plain(&["replay", "01", "--record", out.to_str().unwrap()]);
-    assert!(recorded.code == 2 && recorded.err.contains("--record is for labs"), "{}", recorded.err);
+    assert!(recorded.code == 2 && recorded.err.contains("--record is for running labs"), "{}", recorded.err);
 }
 
 #[test]

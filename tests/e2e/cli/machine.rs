@@ -54,19 +54,19 @@ fn nearly_full_disk_is_rejected_up_front() {
     for (size, words, text) in [
         ("64m", &[][..], &["only 6", "MB are free at", "free at least 1342 MB there", all][..]),
         ("64m", &["--disk-floor", "0"], &["only 6", "free at least 536 MB there", all]),
-        ("700m", &[], &["MB are free at", "the writer is held", "(--disk-floor)", all, "--disk-floor 2"]),
+        ("700m", &[], &["MB are free at", "the writer is paused", "(--disk-floor)", all, "--disk-floor 2"]),
     ] {
         let (out, left) = on_a_disk_of(size, words);
         assert_eq!(out.code, 4, "{}{}", out.out, out.err);
         in_order(&out.err, text);
-        assert_eq!(left.trim(), "", "something was made");
+        assert_eq!(left.trim(), "", "something was created");
     }
 }
 
 /// A directory that can't be written to is named, with the variable that names another; doctor has really tried.
 #[test]
 fn unwritable_directories_are_reported() {
-    // Nothing can be made in /proc, not even by root.
+    // Nothing can be created in /proc, not even by root.
     let without_space = |command: &mut Command| {
         command.env("XDG_CACHE_HOME", "/proc/cache").env("DOCKER_HOST", "unix:///nonexistent");
     };
@@ -81,7 +81,7 @@ fn unwritable_directories_are_reported() {
     let doctor = replab(&["doctor"], without_space);
     let line = |what: &str| doctor.out.lines().find(|line| line[5..].starts_with(what)).expect(&doctor.out).to_owned();
     assert!(doctor.code == 4 && line("cache").starts_with("no "), "{}", doctor.out);
-    assert!(line("state").starts_with("ok ") && line("state").contains("written to"), "{}", doctor.out);
+    assert!(line("state").starts_with("ok ") && line("state").contains("(writable)"), "{}", doctor.out);
 }
 
 /// Without `HOME` and the variables that name directories the account's home counts; where it has none either, what to set is named.
@@ -96,7 +96,7 @@ fn without_a_home_the_variables_are_named() {
     std::fs::write(dir.path().join("replab"), "").unwrap();
     for (account, text) in [
         (0, &["write to /proc/nobody/.cache/replab", "XDG_CACHE_HOME=DIR"][..]),
-        (54_321, &["no home folder is known", "set HOME, or XDG_CACHE_HOME and XDG_STATE_HOME"]),
+        (54_321, &["can't find the home directory", "set HOME, or XDG_CACHE_HOME and XDG_STATE_HOME"]),
     ] {
         // The program lies where every account may run it.
         let script = format!(
@@ -135,8 +135,8 @@ fn state_directory_may_have_any_name() {
 fn low_resource_limits_are_reported() {
     let Some(env) = TestEnv::on(Backend::Process) else { return };
     for (limit, text) in [
-        ("ulimit -n 64", &["the limit of open files is 64", "ulimit -n 1024"][..]),
-        ("ulimit -f 1000", &["the limit of the bytes of a file is", "ulimit -f unlimited"]),
+        ("ulimit -n 64", &["the limit on open files is 64", "ulimit -n 1024"][..]),
+        ("ulimit -f 1000", &["the limit on file size in bytes is", "ulimit -f unlimited"]),
     ] {
         let mut command = Command::new("bash");
         command.envs(env.env()).args(["-c", &format!("{limit}; exec \"$@\""), "bash"]);

@@ -125,9 +125,9 @@ fn explicit_runtime_is_never_substituted() {
         ([&lesson[..], &["--postgres", "14"]].concat(), 4, &["--postgres 14", "too old"]),
         ([&up[..], &nowhere].concat(), 4, &["process: ", "/nonexistent: nothing there", "--pg-bin"]),
         ([&lesson[..], &nowhere].concat(), 4, &["process: ", "/nonexistent: nothing there"]),
-        ([&up[..], &image, &nowhere].concat(), 2, &["leave one of them out"]),
-        ([&up[..], &image, &["--runtime", "process"]].concat(), 2, &["leave one of them out"]),
-        ([&up[..], &nowhere, &["--runtime", "docker"]].concat(), 2, &["leave one of them out"]),
+        ([&up[..], &image, &nowhere].concat(), 2, &["use only one of them"]),
+        ([&up[..], &image, &["--runtime", "process"]].concat(), 2, &["use only one of them"]),
+        ([&up[..], &nowhere, &["--runtime", "docker"]].concat(), 2, &["use only one of them"]),
     ] {
         let out = replab(&words, |command| _ = command.env("DOCKER_HOST", &empty));
         assert_eq!(out.code, code, "{words:?}: {}{}", out.out, out.err);
@@ -197,7 +197,7 @@ fn interrupted_headless_lab_leaves_nothing() {
                     assert_ne!(lines.read_line(&mut out).unwrap(), 0, "it ended: {out}");
                 }
             } else {
-                until("a lab that comes up", || !env.labs_of(child.id()).is_empty());
+                until("a starting lab", || !env.labs_of(child.id()).is_empty());
             }
             let labs = env.labs_of(child.id());
             kill_process(Pid::from_child(&child), Signal::INT).unwrap();

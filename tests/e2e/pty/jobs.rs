@@ -43,14 +43,14 @@ fn suspend_and_resume() {
         }
         until_state(terminal.pid(), |state| state == 'T');
         if how != "STOP" {
-            terminal.until_text(&format!("replab is stopped: `fg`, or `kill -CONT {}`, goes on", terminal.pid()));
+            terminal.until_text(&format!("replab is stopped: resume it with `fg` or `kill -CONT {}`", terminal.pid()));
             terminal.assert_restored();
         }
         std::thread::sleep(Duration::from_secs(seconds));
         terminal.resume();
         until_state(terminal.pid(), |state| state != 'T');
         terminal.until_raw_mode();
-        let gaps = |s: &str| s.split("replab stood still").skip(1).filter_map(|s| number_after(s, " for")).max();
+        let gaps = |s: &str| s.split("replab was stalled").skip(1).filter_map(|s| number_after(s, " for")).max();
         terminal.until(&format!("a gap of {seconds} s"), |s| (gaps(s)? >= seconds).then_some(()));
         terminal.until("acknowledged writes", {
             let before = terminal.until("the count", acked);

@@ -20,9 +20,9 @@ fn cleaned_from_the_menu(env: &TestEnv) -> String {
     let mut terminal = Terminal::start(env, &[], SMALL);
     terminal.until_text("Sandbox");
     terminal.keys("\x1b[F");
-    terminal.until_text("Remove what earlier labs left");
+    terminal.until_text("Remove leftovers of earlier labs");
     terminal.keys("\r");
-    terminal.until_text("The leftovers of earlier labs are removed");
+    terminal.until_text("Removed the leftovers of earlier labs");
     let printed = terminal.text();
     terminal.keys("q");
     assert_eq!(terminal.exit(), 0, "{}", terminal.text());
@@ -45,7 +45,7 @@ fn until_copied_to_s3(env: &TestEnv, terminal: &Terminal, lab: &str) {
 /// Killed in the middle, it leaves a lab behind; `clean` or the start screen takes all of it, and nothing else.
 fn killed_and_cleaned(backend: Backend) {
     let Some(env) = TestEnv::on(backend) else { return };
-    let mut beside = BackgroundLab::start(&env, &["--standbys", "1"]);
+    let mut running = BackgroundLab::start(&env, &["--standbys", "1"]);
     for (words, moment, size) in
         [(&["up", "--standbys", "8"][..], "bring-up", SMALL), (&["up"], "● live", SMALL), (&["up"], "add s3", LARGE)]
     {
@@ -65,13 +65,13 @@ fn killed_and_cleaned(backend: Backend) {
         let decoy = env.decoy(labs.first().unwrap());
         let printed = if moment == "● live" { cleaned_from_the_menu(&env) } else { cleaned(&env) };
         assert!(printed.contains("removed"), "{printed}");
-        assert!(decoy.exists(), "a stranger's thing was removed: {printed}");
+        assert!(decoy.exists(), "an unrelated resource was removed: {printed}");
         decoy.remove();
         env.assert_gone(&labs);
     }
-    assert!(beside.is_running() && env.leftovers(&beside.lab).len() > 2, "the lab beside lost something");
-    assert_eq!(beside.terminate(Signal::TERM), Some(143));
-    env.assert_gone(&[beside.lab.clone()].into());
+    assert!(running.is_running() && env.leftovers(&running.lab).len() > 2, "clean damaged the running lab");
+    assert_eq!(running.terminate(Signal::TERM), Some(143));
+    env.assert_gone(&[running.lab.clone()].into());
 }
 
 #[test]

@@ -27,7 +27,7 @@ fn stop(screen: &str) -> Option<Stop> {
         Some((how, _)) => Some(Stop::YourTurn(how.to_owned())),
         None if screen.contains("✔ Finished:") => Some(Stop::Over),
         None if asks(screen) => Some(Stop::Asks),
-        None => screen.contains("Space  goes on").then_some(Stop::Reads),
+        None => screen.contains("Space  continues").then_some(Stop::Reads),
     }
 }
 
@@ -60,17 +60,17 @@ fn follow_instruction(terminal: &mut Terminal, how: &str) {
     });
     if confirms {
         terminal.keys("y");
-        terminal.until("the act to begin", |s| (stop(s) != before.0 && !s.contains("y  yes, do it")).then_some(()));
+        terminal.until("the action to start", |s| (stop(s) != before.0 && !s.contains("y  yes, do it")).then_some(()));
     }
 }
 
-/// Plays a lesson to its end: each question gets the third choice, or the second where there are no more. `acts`: whether the learner does what
+/// Plays a lesson to its end: each question gets the third choice, or the second where there are no more. `actions`: whether the learner does what
 /// the lesson leaves to them; else the lab does.
 fn play(terminal: &mut Terminal, actions: bool) {
-    let place = |s: &str| (number_after(s, "─ text"), number_after(s, "▼"), stop(s));
+    let position = |s: &str| (number_after(s, "─ text"), number_after(s, "▼"), stop(s));
     loop {
         let (text, more, what) = terminal
-            .until("the next stop", |s| Some(place(s)).filter(|(text, _, what)| text.is_some() && what.is_some()));
+            .until("the next stop", |s| Some(position(s)).filter(|(text, _, what)| text.is_some() && what.is_some()));
         match what.clone() {
             None | Some(Stop::Over) => return,
             Some(Stop::Asks) => terminal.keys(if terminal.text().contains("1 to 2") { "2" } else { "3" }),
@@ -80,7 +80,7 @@ fn play(terminal: &mut Terminal, actions: bool) {
         // A frame may be seen half drawn, and the wrong key be pressed: then what is asked for differs, and the right one follows.
         // If the machine stalled between two keys, they arrived together and were ignored: the next one works.
         if !(actions && matches!(what, Some(Stop::YourTurn(_)))) {
-            let is_new = |s: &str| place(s) != (text, more, what.clone()) || s.contains("pasted text does nothing");
+            let is_new = |s: &str| position(s) != (text, more, what.clone()) || s.contains("pasted text does nothing");
             terminal.until("something new", |s| is_new(s).then_some(()));
         }
     }
@@ -90,8 +90,8 @@ fn check_lesson(backend: Backend, size: (u16, u16), lesson: &str, actions: bool)
     let Some(env) = TestEnv::on(backend) else { return };
     let mut terminal = Terminal::start(&env, &["play", lesson], size);
     play(&mut terminal, actions);
-    terminal.until("all checks to have held", |s| {
-        let text = s.split_once("✔ Finished: ")?.1.split(" checks held").next()?;
+    terminal.until("all checks to pass", |s| {
+        let text = s.split_once("✔ Finished: ")?.1.split(" checks passed").next()?;
         let (held, all) = text.split_once(" of ")?;
         (held == all).then_some(())
     });
@@ -204,7 +204,7 @@ fn question_step_back_and_chapter_jump() {
     let file = dir.path().join("quiz.toml");
     std::fs::write(&file, QUIZ).unwrap();
     let mut terminal = Terminal::start(&env, &["play", file.to_str().unwrap()], LARGE);
-    terminal.until_text("Space  goes on");
+    terminal.until_text("Space  continues");
     terminal.until_text("Hello one");
     terminal.keys("C");
     terminal.until_text("Steps of \"Quiz\"");
@@ -227,7 +227,7 @@ fn question_step_back_and_chapter_jump() {
     terminal.keys("H");
     terminal.until_text("not the first");
     terminal.keys("\x7f");
-    terminal.until_text("reads on to where the lesson is");
+    terminal.until_text("continues towards the current text");
     terminal.until_text("Hello one");
     terminal.keys(" ");
     terminal.until_text("Which of them?");
@@ -238,12 +238,12 @@ fn question_step_back_and_chapter_jump() {
     terminal.until_text("Hello two");
     let stands_at = |terminal: &mut Terminal, text: &str| {
         terminal.until("the chapter's text, on a new cluster", |s| {
-            (s.contains(text) && s.contains("Space  goes on")).then_some(())
+            (s.contains(text) && s.contains("Space  continues")).then_some(())
         });
     };
     // From the beginning of a chapter to the one before, and on again; pressed once more, before the cluster is there.
     terminal.keys("[");
-    terminal.until_text("back in its first state");
+    terminal.until_text("back in its initial state");
     stands_at(&mut terminal, "Hello one");
     terminal.keys("]]");
     stands_at(&mut terminal, "Hello two");
@@ -251,7 +251,7 @@ fn question_step_back_and_chapter_jump() {
     stands_at(&mut terminal, "Hello one");
     // Leave the lesson and return to it.
     terminal.keys("X");
-    terminal.until_text("X comes back to the lesson");
+    terminal.until_text("X returns to the lesson");
     terminal.until_no("Hello one");
     terminal.keys("X");
     stands_at(&mut terminal, "Hello one");

@@ -41,7 +41,7 @@ fn lab_continues_while_screen_is_blocked() {
     terminal.until_text("● live");
     fail_over_unread(&env, &terminal);
     terminal.until_text("◆ s1");
-    assert!(!terminal.text().contains("stood still"), "{}", terminal.text());
+    assert!(!terminal.text().contains("replab was stalled"), "{}", terminal.text());
     terminal.stop_reading();
     let labs = env.labs_of(terminal.pid());
     terminal.signal(Signal::TERM);
@@ -58,7 +58,7 @@ fn lab_continues_while_line_output_is_blocked() {
     fail_over_unread(&env, &terminal);
     terminal.until_text("s1 is the primary");
     let text = terminal.text();
-    assert!(text.contains("kill p") && !text.contains("stood still"), "{text}");
+    assert!(text.contains("kill p") && !text.contains("replab was stalled"), "{text}");
     terminal.stop_reading();
     terminal.signal(Signal::TERM);
     assert_eq!(terminal.exit(), 143);

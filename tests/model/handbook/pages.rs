@@ -1,4 +1,4 @@
-//! The course as a book: a page of Markdown for each lesson, and one that lists them.
+//! The course handbook: a Markdown page for each lesson, and an index.
 
 use std::fmt::Write as _;
 

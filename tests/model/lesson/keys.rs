@@ -34,8 +34,8 @@ fn exercises_need_only_what_learners_have_done() {
                     .map(|verb| format!("{name}: {verb}")),
             );
         } else {
-            assert!(!own.is_empty(), "{name} leaves no act to the learner");
+            assert!(!own.is_empty(), "{name} leaves no action to the learner");
         }
     }
-    assert!(missing.is_empty(), "no lesson before has these as the learner's own act: {missing:?}");
+    assert!(missing.is_empty(), "no lesson before has these as the learner's own action: {missing:?}");
 }

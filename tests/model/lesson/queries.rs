@@ -107,7 +107,7 @@ fn sql_mismatch_fails_with_the_actual_result() {
         lab.answer(got);
         let result = &lab.script().results[0];
         assert!(result.ok == ok && result.detail.contains(part), "{wish}: {result:?}");
-        assert_eq!(lab.script().is_over(), wish.is_empty(), "an error nobody expected ends the lesson: {wish}");
+        assert_eq!(lab.script().is_over(), wish.is_empty(), "an unexpected error ends the lesson: {wish}");
     }
 }
 
@@ -128,7 +128,7 @@ session = "a"
 #[test]
 fn a_session_runs_in_the_background_and_is_kept() {
     let mut lab = Lab::live(SESSION, false);
-    assert_eq!(lab.script().at, 1, "the lesson goes on while it runs");
+    assert_eq!(lab.script().at, 1, "the lesson continues while it runs");
     assert_eq!(lab.model.shared.sessions[&name("a")].word(), "running");
     lab.msg(Msg::Command("sql p:a SELECT 1".parse().unwrap(), Origin::User));
     let refused =
@@ -193,10 +193,10 @@ fn silent_disconnect_is_not_blamed_on_the_server() {
         lab.msg(Msg::SessionEnded(name("a"), reported.to_owned()));
         lab.model.shared.journal.entries().next_back().unwrap().text.clone()
     };
-    let lost = "the session a is gone: its connection to s1 ended without a word";
+    let lost = "the session a is gone: its connection to s1 ended without a message";
     assert_eq!(gone(Some("kill s1"), ""), format!("{lost} during `kill s1`"));
     for command in [None, Some("kill p")] {
-        assert_eq!(gone(command, ""), format!("{lost}. A server process that is killed says none"));
+        assert_eq!(gone(command, ""), format!("{lost}. A killed server process sends none"));
     }
     let reported = "FATAL 57P01: terminating connection due to administrator command";
     assert_eq!(gone(Some("stop s1"), reported), format!("s1 has ended the session a: {reported}"));

@@ -33,7 +33,7 @@ fn asked(then: &str) -> Lab {
 
 #[test]
 fn compared_values_are_side_by_side() {
-    let lab = asked("[[step]]\nlook = \"# Swapped\"\n");
+    let lab = asked("[[step]]\nobserve = \"# Swapped\"\n");
     let drawn = picture(&lab.model, &view(), (80, 24));
     for line in [
         "SELECT value FROM items → p: changed by b   s1: changed by a",
@@ -46,7 +46,7 @@ fn compared_values_are_side_by_side() {
 
 #[test]
 fn y_copies_the_statements() {
-    let lab = asked("[[step]]\nlook = \"# Swapped\"\n");
+    let lab = asked("[[step]]\nobserve = \"# Swapped\"\n");
     let mut view = view();
     let copied = press(&mut view, &lab.model, Key::Char('y'));
     let wanted = "-- on p, s1\nSELECT value FROM items;\n-- on s1\nCREATE TABLE notes (text text);";
@@ -67,7 +67,7 @@ fn question_hides_results_until_answered() {
 
 #[test]
 fn the_learners_own_statement_is_shown_like_the_labs() {
-    let steps = "[[step]]\ndo = \"sql p SELECT 1\"\nyou = true\n[[step]]\nlook = \"# One\"\n";
+    let steps = "[[step]]\ndo = \"sql p SELECT 1\"\nyou = true\n[[step]]\nobserve = \"# One\"\n";
     let mut lab = Lab::live(steps, true);
     lab.msg(Msg::Command("sql p SELECT 1".parse().unwrap(), Origin::User));
     lab.answer(rows(&["1"]));

@@ -46,9 +46,9 @@ fn autoplay_times_texts_by_length_and_waits_at_questions() {
     lab.wait_ms(120_000);
     assert!(matches!(lab.script().progress, StepProgress::Asking(_)), "a question waits");
     lab.key(Playback::Answer(1));
-    assert_eq!(until_step(&mut lab, 4).min(1), 1, "the answer is told for its time");
+    assert_eq!(until_step(&mut lab, 4).min(1), 1, "the answer is shown for its duration");
     lab.wait_ms(120_000);
-    assert!(lab.script().is_over(), "the answer and the last text give way too");
+    assert!(lab.script().is_over(), "the answer and the last text advance too");
     assert_eq!(lab.script().score(), (1, 1));
 }
 
@@ -77,7 +77,7 @@ fn autoplay_can_change_pace_and_be_stopped() {
     lab.wait_ms(60_000);
     assert_eq!(lab.script().at, 0);
     lab.key(Playback::Next);
-    assert_eq!(lab.script().at, 1, "Space goes on as ever");
+    assert_eq!(lab.script().at, 1, "Space continues as usual");
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn autoplay_pauses_while_rereading() {
     lab.wait_ms(60_000);
     assert_eq!((lab.script().at, lab.script().reread), (1, Some(0)));
     lab.key(Playback::Next);
-    assert_eq!(lab.script().at, 1, "back at its own text it begins anew");
+    assert_eq!(lab.script().at, 1, "back at its own text it restarts");
     assert!(until_step(&mut lab, 2) > 2_000);
 }
 
@@ -111,7 +111,7 @@ const CONDITIONAL_TEXT: &str = r#"
 [[step]]
 do = "freeze s1"
 [[step]]
-look = "s1 is frozen"
+observe = "s1 is frozen"
 at = ["s1"]
 show = ["state(s1)"]
 holds = "state(s1) = frozen"

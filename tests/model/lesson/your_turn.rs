@@ -17,7 +17,7 @@ say = "A frozen server is silent"
 do = "freeze s1"
 you = true
 [[step]]
-look = "s1 is frozen"
+observe = "s1 is frozen"
 holds = "state(s1) = frozen"
 [[step]]
 say = "Later"
@@ -38,7 +38,7 @@ impl Lab {
 
     /// The last action is done, and its effect was seen.
     fn complete_freeze(&mut self) {
-        let (id, _) = self.actions.pop().expect("an act under way");
+        let (id, _) = self.actions.pop().expect("an action in progress");
         self.frozen("s1");
         self.done(id, Ok(OpOutput::Plain));
         self.wait(3_000);
@@ -59,7 +59,7 @@ fn the_text_stays_until_the_learner_has_acted() {
     assert_eq!(lab.actions.len(), 1, "the lab doesn't do it once more");
     lab.complete_freeze();
     assert_eq!((lab.script().at, lab.script().results[1].ok), (2, true));
-    assert_eq!(lab.script().suspended_by(lab.model.shared.now), None, "this was the lesson's own act");
+    assert_eq!(lab.script().suspended_by(lab.model.shared.now), None, "this was the lesson's own action");
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn unexpected_action_is_reported_with_how_to_undo_it() {
     lab.asked("replay pause s1");
     assert!(lab.is_yours());
     let reported = lab.last();
-    for part in ["asks for `freeze s1`", "`replay resume s1` undoes yours", "`[` begins the chapter anew"] {
+    for part in ["asks for `freeze s1`", "`replay resume s1` undoes yours", "`[` restarts the chapter"] {
         assert!(reported.contains(part), "{reported}");
     }
     let before = lab.model.shared.journal.written();
@@ -181,7 +181,7 @@ fn action_blocked_by_the_learner_waits() {
     assert_eq!((lab.script().is_over(), lab.script().suspended_by(lab.model.shared.now)), (false, Some("freeze s1")));
     lab.key(Playback::Next);
     lab.complete_reset();
-    assert_eq!(lab.actions.len(), 1, "the lab freezes s1 on its way");
+    assert_eq!(lab.actions.len(), 1, "the lab freezes s1 while advancing");
 }
 
 #[test]
@@ -229,7 +229,7 @@ task = "Lose nothing."
 goal = ["lost = 0", "state(p) = frozen"]
 hint = ["mild"]
 [[step]]
-way = 1
+solution = 1
 do = ["freeze s1", "freeze p"]
 "#;
 
@@ -244,7 +244,7 @@ fn solution_skips_completed_steps() {
         lab.actions.last().map(|(_, action)| action.clone()),
         Some(Action::Power(PowerAction::Freeze, name("p")))
     );
-    let text = lab.model.shared.journal.entries().find(|entry| entry.text.contains("goes on without `freeze s1`"));
+    let text = lab.model.shared.journal.entries().find(|entry| entry.text.contains("continues without `freeze s1`"));
     assert_eq!(text.map(|entry| entry.tone), Some(Tone::Plain));
 }
 

@@ -11,7 +11,7 @@ use replab::model::lab::messages::{Effect, HandoverResult, Milestone, Msg, OpOut
 use replab::model::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role};
 use replab::model::{Lsn, NodeName, Stamp};
 
-/// Whom the only act, a question to the standbys, fences.
+/// The node fenced by the only action, a poll of the standbys.
 fn fenced(effects: &[Effect]) -> Option<NodeName> {
     match actions(effects)[..] {
         [Action::PollStandbys { fence, .. }] => fence.clone(),
@@ -194,7 +194,7 @@ fn an_election_with_too_few_answers_waits_and_says_for_whom() {
     lab.done(id + 1, Ok(OpOutput::Plain));
     lab.command("failover");
     lab.done(id + 2, Ok(OpOutput::StandbysPolled(vec![answer("s2", 100)])));
-    assert!(lab.logged("s1 is missing. `failover allow-loss` goes on without"));
+    assert!(lab.logged("s1 is missing. `failover allow-loss` continues without them"));
     lab.command("failover allow-loss");
     let effects = lab.done(id + 3, Ok(OpOutput::StandbysPolled(vec![answer("s2", 100)])));
     assert!(matches!(actions(&effects)[0], Action::Failover { node, .. } if *node == name("s2")));
@@ -281,7 +281,7 @@ fn rejected_manual_failover_fences_nothing() {
 fn manual_promotion_ends_a_waiting_election() {
     let (mut lab, id) = waits_for_s1("auto-failover on timeout 3s");
     assert!(matches!(actions(&lab.command("promote s2"))[..], [Action::Promote(_)]), "{}", lab.last_message());
-    assert_eq!(fenced(&asked_both(&mut lab, id, 120)), None, "nobody is elected beside it");
+    assert_eq!(fenced(&asked_both(&mut lab, id, 120)), None, "no second primary is elected");
     lab.done(id + 1, Ok(OpOutput::Promoted { timeline: 2, fork: None, names: String::new() }));
     let effects = asked_both(&mut lab, id, 120);
     assert!(actions(&effects).is_empty(), "{effects:?}");
@@ -307,38 +307,38 @@ fn manual_promotion_is_rejected_during_a_handover() {
         "{}",
         lab.last_message()
     );
-    refused(&mut lab, "`switchover s1` is under way");
+    refused(&mut lab, "`switchover s1` is in progress");
     // An election that doesn't wait (any more).
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
     refuses(&mut lab);
-    refused(&mut lab, "`failover` is under way");
+    refused(&mut lab, "`failover` is in progress");
     let id = lab.model.shared.next_op - 1;
     asked_s2(&mut lab, id);
     asked_both(&mut lab, id, 90);
-    refused(&mut lab, "`failover` is under way");
+    refused(&mut lab, "`failover` is in progress");
 }
 
 #[test]
 fn a_loss_may_be_allowed_while_the_election_waits() {
     for allowed in ["failover allow-loss", "auto-failover on timeout 3s allow-loss"] {
         let (mut lab, id) = waits_for_s1("auto-failover on timeout 3s");
-        assert!(lab.logged("could be lost (`failover allow-loss` goes on without them)"), "{}", lab.last_message());
+        assert!(lab.logged("could be lost (`failover allow-loss` continues without them)"), "{}", lab.last_message());
         lab.command("failover");
-        assert!(lab.last_message().contains("is under way"), "waiting for the same once more brings nothing");
-        assert!(matches!(actions(&asked_s2(&mut lab, id))[0], Action::PollStandbys { .. }), "it goes on waiting");
+        assert!(lab.last_message().contains("is in progress"), "waiting for the same once more brings nothing");
+        assert!(matches!(actions(&asked_s2(&mut lab, id))[0], Action::PollStandbys { .. }), "it keeps waiting");
         lab.command(allowed);
-        assert!(!lab.last_message().contains("under way"), "{}", lab.last_message());
-        assert_eq!(lab.model.shared.ops.len(), 1, "the same election goes on");
+        assert!(!lab.last_message().contains("in progress"), "{}", lab.last_message());
+        assert_eq!(lab.model.shared.ops.len(), 1, "the same election continues");
         let effects = asked_s2(&mut lab, id);
         assert!(matches!(actions(&effects)[0], Action::Failover { node, .. } if *node == name("s2")), "{effects:?}");
         lab.msg(Msg::Reached(OpId(id), Milestone::Open(name("s2"))));
-        assert!(lab.model.first().unsafe_election.is_some(), "{allowed}: the promise doesn't cover what is lost");
+        assert!(lab.model.first().unsafe_election.is_some(), "{allowed}: the guarantee doesn't cover what is lost");
     }
     // If no standby answers at all, there is no candidate.
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
     refuses(&mut lab);
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::StandbysPolled(vec![])));
-    assert!(lab.logged("the election waits for s1, s2") && !lab.logged("goes on without them"));
+    assert!(lab.logged("the election waits for s1, s2") && !lab.logged("continues without them"));
 }
 
 #[test]
@@ -347,7 +347,7 @@ fn primary_returning_during_the_election_stays_primary() {
     let (mut lab, id) = waits_for_s1("auto-failover on timeout 3s");
     lab.command("start p");
     lab.msg(state(NodeState::Running));
-    assert_eq!(fenced(&asked_s2(&mut lab, id)), None, "it is coming up: it isn't killed, and nobody is promoted");
+    assert_eq!(fenced(&asked_s2(&mut lab, id)), None, "it is coming up: it isn't killed, and no node is promoted");
     assert_eq!(fenced(&asked_both(&mut lab, id, 100)), None);
     lab.observe("p", primary("ANY 1 (s1, s2)", &BOTH, 0));
     let effects = asked_s2(&mut lab, id);
@@ -364,7 +364,7 @@ fn primary_returning_during_the_election_stays_primary() {
     lab.command("start p");
     lab.msg(state(NodeState::Running));
     lab.wait_ms(11_000);
-    assert_eq!(fenced(&asked_s2(&mut lab, id)), None, "not for an election that goes on waiting");
+    assert_eq!(fenced(&asked_s2(&mut lab, id)), None, "not for an election that keeps waiting");
     assert_eq!(fenced(&asked_both(&mut lab, id, 100)), Some(name("p")));
 }
 
@@ -381,7 +381,7 @@ fn a_cut_off_primary_is_back_when_a_standby_hears_it() {
         lab.wait_ms(50);
         probe(&mut lab, 200 + step, 100);
     }
-    assert!(lab.logged("p answers, but no standby hears it any more"), "{}", lab.last_message());
+    assert!(lab.logged("p answers, but all standbys have lost contact with it"), "{}", lab.last_message());
     let id = lab.model.shared.next_op - 1;
     let waits = |lab: &mut Lab| matches!(actions(&asked_s2(lab, id))[..], [Action::PollStandbys { after_ms: 250, .. }]);
     assert!(waits(&mut lab));
@@ -420,6 +420,6 @@ fn broken_standbys_are_no_evidence_against_the_primary() {
                 lab.msg(Msg::Probed(name(node), Probe::Answered { role, wal: Lsn(wal), streams: false }));
             }
         }
-        assert_eq!(lab.logged("p answers, but no standby hears it any more"), fails_over, "{forked} {lost}");
+        assert_eq!(lab.logged("p answers, but all standbys have lost contact with it"), fails_over, "{forked} {lost}");
     }
 }

@@ -103,7 +103,7 @@ fn unsupported_freeze_is_rejected_up_front() {
     lab.observe_both("");
     assert!(lab.command("freeze s1").is_empty());
     assert!(lab.last_message().contains(why), "{}", lab.last_message());
-    assert!(!lab.command("kill s1").is_empty(), "everything else goes on");
+    assert!(!lab.command("kill s1").is_empty(), "other commands are still accepted");
 }
 
 #[test]
@@ -121,14 +121,14 @@ fn direct_links_have_no_faults_and_say_why() {
 fn impossible_faults_are_rejected_with_a_reason() {
     let mut lab = Lab::with(None);
     for (text, why) in [
-        ("kill s9", "there is no node s9; there are p, s1, s2"),
+        ("kill s9", "there is no node s9; the nodes are p, s1, s2"),
         ("thaw s1", "s1 is not frozen"),
-        ("start s1", "s1 runs already"),
-        ("promote p", "p is a primary already"),
+        ("start s1", "s1 is already running"),
+        ("promote p", "p is already a primary"),
         ("follow p s1", "p is a primary"),
         ("follow s1 s1", "can't follow itself"),
         ("remove p", "p is the primary"),
-        ("add s1", "there is a node s1 already"),
+        ("add s1", "node s1 already exists"),
         ("cut p s9", "there is no node s9"),
         ("isolate s9", "there is no node s9"),
         ("cut p p", "p has no link to itself"),
@@ -138,7 +138,7 @@ fn impossible_faults_are_rejected_with_a_reason() {
         ("heal s1", "nothing is wrong with any link of s1"),
         ("heal client p", "nothing is wrong with the link between client and p"),
         ("replay resume s1", "not paused"),
-        ("heartbeat on", "on already"),
+        ("heartbeat on", "already on"),
     ] {
         assert!(lab.command(text).is_empty(), "{text} was let through");
         assert!(lab.last_message().contains(why), "{text}: {}", lab.last_message());
@@ -165,7 +165,10 @@ fn a_fault_may_come_before_its_link() {
         assert!(lab.command(text).is_empty(), "it is so already");
         lab.done(id.0, Ok(OpOutput::Plain));
         let words = lab.last_message();
-        assert!(words.contains("nothing goes over") && words.contains(&format!("it is {fault}")), "{text}: {words}");
+        assert!(
+            words.contains("has no connection now") && words.contains(&format!("it is {fault}")),
+            "{text}: {words}"
+        );
         assert_eq!(lab.model.first().faults().len(), 1, "{text}");
         lab.command("heal s1 s2");
         assert!(lab.model.first().faults().is_empty(), "{text}");

@@ -6,7 +6,7 @@ use replab::model::lab::messages::{Msg, OpOutput};
 use replab::model::work::ledger::{Ack, IdRange};
 use replab::model::work::node_rows::{ClusterReading, NodeReading};
 
-/// Writes acked under a rule are promised only between two samples that found it in force.
+/// Writes acked under a rule are guaranteed only between two samples that found it in force.
 #[test]
 fn guarantee_needs_the_rule_before_and_after() {
     let rule = "FIRST 1 (s1)";

@@ -58,9 +58,9 @@ fn guarantee_ends_when_the_second_primary_is_lost_at_once() {
         taken_over(&mut lab, "s2");
         assert_eq!(verdict(&mut lab, "s2", &[(1, 8)]), wanted, "caught up: {caught_up}");
         let why = if caught_up {
-            "2 lost writes were promised by the synchronous rule in force"
+            "2 lost writes were guaranteed by the synchronous rule"
         } else {
-            "no promise covered that election (the rule had just changed)"
+            "the rule didn't guarantee the missing writes, because the rule had just changed"
         };
         assert_eq!(lab.model.first().verification.as_ref().unwrap().findings(), [why]);
     }
@@ -107,7 +107,7 @@ fn sample_s1(lab: &mut Lab) {
 /// Earlier guaranteed writes count as plain losses; later ones are evaluated normally.
 #[test]
 fn unsafe_election_voids_only_earlier_guarantees() {
-    for (way, why) in [
+    for (command, why) in [
         ("promote s1", "s2 is ahead of s1"),
         ("failover allow-loss", "only 1 of the 2 required standbys answered"),
         ("fence p", "p was fenced, and s1 was kept"),
@@ -121,36 +121,33 @@ fn unsafe_election_voids_only_earlier_guarantees() {
         assert_eq!(guaranteed(&lab), 10);
         // These are never confirmed, and must not be reported as unknown either.
         writes(&mut lab, 11, 12);
-        s1_takes_over_in_doubt(&mut lab, way);
-        let sound = format!("no promise covered that election ({why})");
-        assert_eq!(verdict(&mut lab, "s1", &[(1, 8)]), "sound", "{way}");
+        s1_takes_over_in_doubt(&mut lab, command);
+        let sound = format!("the rule didn't guarantee the missing writes, because {why}");
+        assert_eq!(verdict(&mut lab, "s1", &[(1, 8)]), "sound", "{command}");
         let report = replab::report::Report::of(lab.model.first());
-        assert_eq!((report.writes.lost, &report.findings), (4, &vec![sound.clone()]), "{way}");
+        assert_eq!((report.writes.lost, &report.findings), (4, &vec![sound.clone()]), "{command}");
         assert!(
-            lab.last_message().starts_with(&format!("No promise was broken: {}", sound.replace("no promise", "none"))),
+            lab.last_message().starts_with("4 acknowledged writes are ")
+                && lab.last_message().contains(&format!(". No guarantee was broken: {sound}")),
             "{}",
             lab.last_message()
         );
-        assert_eq!(verdict(&mut lab, "s1", &[(1, 10)]), "sound", "{way}: the open ones alone");
+        assert_eq!(verdict(&mut lab, "s1", &[(1, 10)]), "sound", "{command}: the open ones alone");
         // A new rule, new guarantees, and an election that they cover.
         lab.msg(Msg::FirstAck(name("s1")));
         sample_s1(&mut lab);
         writes(&mut lab, 13, 20);
         sample_s1(&mut lab);
-        assert_eq!(guaranteed(&lab), 8, "{way}");
+        assert_eq!(guaranteed(&lab), 8, "{command}");
         lab.observe("s2", standby(100));
         lab.command("kill s1");
         lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
         taken_over(&mut lab, "s2");
-        assert_eq!(verdict(&mut lab, "s2", &[(1, 8), (13, 18)]), "broken", "{way}");
+        assert_eq!(verdict(&mut lab, "s2", &[(1, 8), (13, 18)]), "broken", "{command}");
         let findings = lab.model.first().verification.clone().unwrap().findings();
-        assert_eq!(findings, ["2 lost writes were promised by the synchronous rule in force"], "{way}");
-        assert_eq!(verdict(&mut lab, "s2", &[(1, 8), (13, 20)]), "sound", "{way}");
-        assert_eq!(
-            lab.model.first().verification.clone().unwrap().why_not_guaranteed(),
-            Some(sound.replace("no promise", "none")),
-            "{way}"
-        );
+        assert_eq!(findings, ["2 lost writes were guaranteed by the synchronous rule"], "{command}");
+        assert_eq!(verdict(&mut lab, "s2", &[(1, 8), (13, 20)]), "sound", "{command}");
+        assert_eq!(lab.model.first().verification.clone().unwrap().why_not_guaranteed(), Some(sound), "{command}");
         // It stays on record until the next reset.
         assert_eq!(lab.model.first().unsafe_election.as_deref(), Some(why));
     }
@@ -235,7 +232,7 @@ fn writes_discarded_by_rejoin_are_no_longer_stranded() {
     let mut lab = evaluated(&[s1, ("p", NodeReading::Unreadable("down".into()))]);
     rewound(&mut lab, "p");
     assert_eq!(words(&lab), "3 acknowledged writes are lost");
-    // What was judged against the node itself says nothing any more.
+    // Earlier comparisons with the node itself no longer apply.
     let mut lab = Lab::with(None);
     writes(&mut lab, 1, 10);
     assert_eq!(verdict(&mut lab, "p", &[(1, 10)]), "sound");
@@ -260,10 +257,10 @@ fn several_nodes_rejoin_concurrently() {
     lab.command("rejoin s2");
     assert_eq!(lab.model.shared.ops.len(), 2, "{}", lab.last_message());
     let refused = [
-        ("rejoin p", "`rejoin p` is under way"),
-        ("start s2", "`rejoin s2` is under way"),
-        ("failover", "is under way"),
-        ("switchover s2", "is under way"),
+        ("rejoin p", "`rejoin p` is in progress"),
+        ("start s2", "`rejoin s2` is in progress"),
+        ("failover", "is in progress"),
+        ("switchover s2", "is in progress"),
     ];
     for (command, why) in refused {
         lab.command(command);
@@ -273,7 +270,7 @@ fn several_nodes_rejoin_concurrently() {
     // It runs for a while meanwhile, as the standby that it is to be.
     lab.msg(Msg::Observed(Observation::Node(name("s2"), NodeObservation::State(NodeState::Running))));
     lab.command("promote s2");
-    assert!(lab.last_message().contains("`rejoin s2` is under way"), "{}", lab.last_message());
+    assert!(lab.last_message().contains("`rejoin s2` is in progress"), "{}", lab.last_message());
     let before = lab.model.shared.journal.written();
     lab.command("heal");
     let reported: Vec<_> = lab.model.shared.journal.since(before).map(|e| e.text.clone()).collect();
@@ -284,7 +281,7 @@ fn several_nodes_rejoin_concurrently() {
     lab.done(1, Ok(OpOutput::Plain));
     lab.command("start s2");
     lab.command("start s2");
-    assert!(lab.last_message().contains("`start s2` is under way"), "{}", lab.last_message());
+    assert!(lab.last_message().contains("`start s2` is in progress"), "{}", lab.last_message());
 }
 
 /// What chaos does next to bring a lab back.
@@ -295,7 +292,7 @@ fn chaos_heals_first_then_rejoins_missing_nodes() {
     let mut lab = Lab::with(None);
     let whole = |lab: &Lab, since| repair::check_healthy(lab.model.first(), Stamp(since));
     assert_eq!((next(&lab, 9_000), whole(&lab, 0)), (None, Ok(())));
-    assert!(whole(&lab, lab.at + 1).unwrap_err().contains("not been looked at"), "what was seen before proves nothing");
+    assert!(whole(&lab, lab.at + 1).unwrap_err().contains("not been sampled"), "what was seen before proves nothing");
     lab.command("freeze s1");
     assert_eq!(next(&lab, 0), None, "one thing after another");
     lab.done(1, Ok(OpOutput::Plain));
@@ -323,7 +320,7 @@ fn chaos_heals_first_then_rejoins_missing_nodes() {
     lab.command("heal");
     assert_eq!((lab.model.shared.ops.len(), next(&lab, 0).as_deref()), (1, Some("rejoin p")));
     lab.command("rejoin p");
-    assert_eq!((lab.model.shared.ops.len(), next(&lab, repair::STUCK_MS)), (2, None), "both are on their way back");
+    assert_eq!((lab.model.shared.ops.len(), next(&lab, repair::STUCK_MS)), (2, None), "both are rejoining");
     lab.command("auto-failover on timeout 1s");
     assert_eq!(next(&lab, 0).as_deref(), Some("auto-failover off"));
 }

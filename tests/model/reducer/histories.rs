@@ -37,7 +37,7 @@ fn diverged(lab: &Lab, node: &str) -> bool {
     lab.model.first().has_diverged(lab.model.first().node(&name(node)).unwrap())
 }
 
-/// p is dead, s1 and s2 are promoted at the same place; `c` was added below s1 before.
+/// p is dead, s1 and s2 are promoted at the same LSN; `c` was added below s1 before.
 fn two_promoted() -> Lab {
     let mut lab = Lab::with(None);
     lab.command("add c from s1");
@@ -63,7 +63,7 @@ fn histories_with_one_timeline_id_are_distinguished_up_front() {
     let mut lab = two_promoted();
     assert_eq!((line(&lab, "s1"), line(&lab, "s2")), ("1 of p, 2 of s1".to_owned(), "1 of p, 2 of s2".to_owned()));
     assert!(lab.logged(
-        "s2 is a primary on timeline 2 (s1 began another timeline 2: two histories with one number), forked off at"
+        "s2 is a primary on timeline 2 (s1 started another timeline 2: two histories with one number), forked off at"
     ));
     assert_eq!(line(&lab, "p"), "1 of p");
     assert!(diverged(&lab, "s1") && !diverged(&lab, "p"), "p went no further as far as anybody knows");
@@ -71,7 +71,7 @@ fn histories_with_one_timeline_id_are_distinguished_up_front() {
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
     lab.command("rejoin s1 rewind");
     assert!(
-        lab.last_message().contains("pg_rewind would take one for the other: timeline 2 of s1"),
+        lab.last_message().contains("pg_rewind would confuse the timelines: timeline 2 of s1"),
         "{}",
         lab.last_message()
     );
@@ -99,12 +99,12 @@ fn a_cascade_goes_with_its_upstream_and_no_further() {
     assert_eq!(line(&lab, "c"), "1 of p, 2 of s1");
     lab.command("follow c s2");
     assert!(
-        lab.last_message().contains("c has diverged from s2: their histories have parted; `rejoin c`"),
+        lab.last_message().contains("c has diverged from s2: their histories have forked; `rejoin c`"),
         "{}",
         lab.last_message()
     );
     lab.command("follow all s2");
-    assert!(lab.last_message().contains("every standby that can follow s2 does"), "{}", lab.last_message());
+    assert!(lab.last_message().contains("every eligible standby already follows s2"), "{}", lab.last_message());
     // It streams well, and yet from the wrong one.
     lab.observe("s1", on(2, primary("", &[("c", "async", 100)], 0)));
     assert!(diverged(&lab, "c"));
@@ -168,7 +168,7 @@ fn a_switchover_right_after_a_failover_is_one_line() {
     };
     lab.done(2, Ok(OpOutput::HandedOver(taken(2, "s2"))));
     lab.observe("s1", on(2, primary("", &[("s2", "async", 100)], 0)));
-    assert_eq!(line(&lab, "s2"), "1 of p, 2 of s1", "it was seen to stream, though not looked at");
+    assert_eq!(line(&lab, "s2"), "1 of p, 2 of s1", "it was seen to stream, though not sampled");
     lab.command("switchover s2");
     lab.msg(Msg::Reached(OpId(3), Milestone::Stopped));
     lab.msg(Msg::Reached(OpId(3), Milestone::Chosen(name("s2"))));
@@ -219,8 +219,8 @@ fn standby_too_far_ahead_is_reported_with_history_names() {
     lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::Log(lines))));
     assert_eq!(
         lab.last_message(),
-        "s1 can't follow s2: s1 has replayed more of timeline 1 of p than s2 had when it began timeline 2. It only goes on answering \
-         reads; `rejoin s1` mends it"
+        "s1 can't follow s2: s1 has replayed more of timeline 1 of p than s2 had when it started timeline 2. It still serves \
+         reads; `rejoin s1` fixes it"
     );
 }
 
@@ -246,7 +246,7 @@ fn repointed_to_s1() -> Lab {
     promote(&mut lab, "s1", 2);
     lab.command("follow s2 s1");
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
-    assert_eq!(line(&lab, "s2"), "1 of p", "nobody has looked");
+    assert_eq!(line(&lab, "s2"), "1 of p", "no sample was taken");
     lab
 }
 
@@ -288,8 +288,8 @@ fn history_is_known_after_dying_right_after_repointing() {
         (pair.divergence(2, 2), pair.divergence(1, 2)),
         (Ok(Divergence::Identical), Ok(Divergence::SourceSwitched(Some(Lsn(100)))))
     );
-    assert!(pair.divergence(3, 2).is_err(), "nobody began a timeline 3");
-    // Where two have that number nobody knows which of them it was.
+    assert!(pair.divergence(3, 2).is_err(), "no node started a timeline 3");
+    // Where two have that number, it is ambiguous.
     let mut lab = Lab::with(None);
     lab.command("add d");
     lab.done(1, Ok(OpOutput::Plain));

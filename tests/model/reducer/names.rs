@@ -15,13 +15,13 @@ fn with_rule(rule: &str) -> Lab {
 fn a_rule_that_names_the_primary_counts_without_it() {
     let mut lab = Lab::with(None);
     lab.command("sync any 1 (p, s1, s2)");
-    assert!(lab.logged("p is the server itself, no standby of its own: commits wait for the others of the rule"));
-    assert!(!lab.logged("never comes") && !lab.logged("no standby is called p"));
+    assert!(lab.logged("p is the server itself, not one of its standbys: commits wait for the others of the rule"));
+    assert!(!lab.logged("never connects") && !lab.logged("no standby is called p"));
     let lab = with_rule("ANY 1 (p, s1, s2)");
     assert_eq!(
         lab.model.first().describe_rule(),
         "A commit returns when any 1 of s1, s2 has flushed it. If 2 standbys fail, commits wait. The rule \
-         names p too. A server is no standby of its own, so p never counts."
+         names p too. A server is not its own standby, so p never counts."
     );
     let lab = with_rule("FIRST 1 (p)");
     assert!(
@@ -55,7 +55,7 @@ fn unknown_name_blocks_nothing_if_enough_others_confirm() {
     ));
     lab.command("sync first 1 (p)");
     assert!(lab.logged(
-        "p is the server itself, no standby of its own: without it the rule names fewer standbys than it asks for"
+        "p is the server itself, not one of its standbys: without it the rule names fewer standbys than it asks for"
     ));
 }
 
@@ -129,7 +129,7 @@ fn writes_a_namesake_may_have_confirmed_are_not_guaranteed() {
     assert_eq!(guaranteed_between(&mut lab, [both(), both()], 1), 10);
     assert_eq!(guaranteed_between(&mut lab, [both(), three()], 11), 0, "it came in between");
     let text = "Another connection to p is called S1 too, and PostgreSQL counts both. Which of them confirmed a commit isn't known. The \
-                rule promises nothing for such commits.";
+                rule doesn't guarantee such commits.";
     assert!(lab.model.first().describe_rule().ends_with(text), "{}", lab.model.first().describe_rule());
     assert_eq!(guaranteed_between(&mut lab, [three(), both()], 21), 0, "and went");
     assert_eq!(lab.model.shared.journal.entries().filter(|e| e.text == text).count(), 1);
@@ -182,7 +182,7 @@ fn standby_is_ambiguous_without_a_slot() {
         "Several connections to p are called s1, and PostgreSQL counts all. Which of them is the standby s1 isn't known"
     ));
     let status = lab.model.first().standby_status(lab.model.first().node(&name("s1")).unwrap());
-    assert_eq!(status.link, LinkStatus::Connected("streaming".into()), "by its own word");
+    assert_eq!(status.link, LinkStatus::Connected("streaming".into()), "self-reported");
     assert_eq!((status.stages[0], status.sync_state), (None, None));
 }
 
@@ -290,7 +290,7 @@ fn receiver_that_never_flushes_does_not_count() {
     lab.observe("p", p);
     let (words, needs, held) = commit_status(&lab);
     assert!(words.contains("s1 does not answer: commits wait."), "{words}");
-    assert!(!words.contains("called s1"), "who confirms nothing voids no promise: {words}");
+    assert!(!words.contains("called s1"), "a connection that confirms nothing voids no guarantee: {words}");
     assert_eq!((needs.as_str(), held), ("s1", true));
     let mut lab = Lab::with(None);
     let mut p = fed("ANY 1 (*)", &[("s1", 11, "quorum", 100), ("recv", 99, "quorum", 100)], SLOTS);
@@ -328,7 +328,7 @@ fn connected_receivers_are_not_reported_as_absent() {
     let mut lab = Lab::with(None);
     lab.observe("p", fed("", &[("recv", 99, "async", 100), ("s1", 11, "async", 100)], SLOTS));
     lab.command("sync first 1 (recv)");
-    assert!(!lab.logged("no standby is called") && !lab.logged("never comes"), "{}", lab.last_message());
+    assert!(!lab.logged("no standby is called") && !lab.logged("never connects"), "{}", lab.last_message());
     lab.done(1, Ok(OpOutput::Rule { names: "FIRST 1 (recv)".into() }));
     let words = "the rule is in force. A commit returns only after recv has flushed it.";
     assert!(lab.last_message().starts_with(words), "{}", lab.last_message());
@@ -339,7 +339,7 @@ fn connected_receivers_are_not_reported_as_absent() {
     assert_eq!((needs.as_str(), held, words.contains("p never counts")), ("another p", false, false));
 }
 
-/// What a dead server saw last tells nothing of where its standbys went since.
+/// What a dead server saw last says nothing about where its standbys went since.
 #[test]
 fn a_standby_that_was_moved_is_no_impostor_on_the_dead_primary() {
     let mut lab = Lab::with(None);
@@ -406,7 +406,7 @@ fn report_of_a_frozen_or_cut_off_standby_is_stale() {
         let link = link(command, own, ages);
         assert!(matches!(link, LinkStatus::LastKnown { .. }), "{command}: {link:?}");
     }
-    // One way is cut, and what still comes shows that it lives.
+    // One direction is cut, and traffic in the other shows that it is alive.
     assert_eq!(link("cut p -> s1", 10, [10, 9_000]), streams);
     assert_eq!(link("kill s1", 10, [10, 10]), LinkStatus::Disconnected);
 }

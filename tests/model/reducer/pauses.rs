@@ -36,7 +36,7 @@ fn raises(effects: &[Effect]) -> bool {
 fn pause_without_a_low_setting_is_manual() {
     let mut lab = Lab::with(None);
     observe(&mut lab, 150, 150, true);
-    assert!(lab.model.first().faults().is_empty(), "PostgreSQL's own line in the log may be on its way");
+    assert!(lab.model.first().faults().is_empty(), "PostgreSQL's own line in the log may not have arrived yet");
     observe(&mut lab, 150, 150, true);
     assert_eq!(lab.model.first().faults(), [Fault::ReplayPaused(name("s1"))]);
     // p has more now; what s1 has not replayed pauses nothing.
@@ -88,7 +88,7 @@ fn failover_skips_a_standby_that_stopped_replaying() {
     lab.command("failover");
     let effects = lab.done(2, Ok(OpOutput::StandbysPolled(vec![answer("s1", 100), answer("s2", 90)])));
     assert!(!actions(&effects).iter().any(|action| matches!(action, Action::Failover { .. })), "{effects:?}");
-    assert!(lab.logged("s1 has most of the log, and PostgreSQL doesn't promote it"), "{}", lab.last_message());
+    assert!(lab.logged("s1 has the most WAL, but PostgreSQL can't promote it"), "{}", lab.last_message());
     assert!(lab.logged("`raise s1`, then `failover`"));
 }
 

@@ -5,13 +5,13 @@ use super::*;
 /// What is done first, what is refused then, and what the refusal names.
 const REFUSED: [(&[&str], &str, &str); 10] = [
     (&["freeze s1", "kill s2", "kill p"], "failover", "`thaw s1` or `start s2` first"),
-    (&["remove s1", "remove s2"], "failover", "`add NODE` makes one"),
-    (&["remove s1", "remove s2", "kill p"], "failover", "`start p` first, then `add NODE` makes one"),
+    (&["remove s1", "remove s2"], "failover", "`add NODE` creates one"),
+    (&["remove s1", "remove s2", "kill p"], "failover", "`start p` first, then `add NODE` creates one"),
     (&[], "follow p s1", "`switchover s1` makes it the standby"),
     (&["follow s2 s1"], "follow s1 s2", "`follow s2 p` first"),
     (&["cut p s1"], "switchover s1", "`heal p s1` first"),
     (&["freeze s1"], "switchover s2", "`heal` or `kill s1` first"),
-    (&["follow s2 s1"], "rejoin s2", "`follow s2 p` moves it"),
+    (&["follow s2 s1"], "rejoin s2", "`follow s2 p` repoints it"),
     (&["kill s1"], "stop s1", "`start s1` first"),
     (&["kill s1"], "restart s1", "`start s1` first"),
 ];
@@ -41,6 +41,6 @@ fn node_being_created_accepts_no_commands() {
         let mut lab = Lab::with(None);
         lab.command("add s3");
         assert!(lab.command(command).is_empty(), "{command} was let through");
-        assert_eq!(lab.last_message(), format!("{command}: `add s3` is under way"));
+        assert_eq!(lab.last_message(), format!("{command}: `add s3` is in progress"));
     }
 }

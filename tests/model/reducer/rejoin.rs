@@ -42,8 +42,8 @@ fn foreign_system_identifier_aborts_the_run() {
 #[test]
 fn wal_without_writer_rows_is_reported() {
     for (end, words) in [
-        (Lsn(200), "went on to 0/C8, 100 bytes: WAL beyond the fork, but no row of the writer"),
-        (Lsn(100), "pg_rewind took s1 back; s1 had no row of the writer that p lacks"),
+        (Lsn(200), "continued to 0/C8, 100 bytes: WAL beyond the fork, but no row of the writer"),
+        (Lsn(100), "pg_rewind rewound s1; s1 had no row of the writer that p lacks"),
     ] {
         let mut lab = Lab::with(None);
         lab.command("kill s1");
@@ -111,7 +111,7 @@ fn wal_left_by_failover_is_reported_with_external_writers() {
         end,
     };
     lab.complete_last(OpOutput::Rejoined(how));
-    let gone = "but no row of the writer; whatever other programs committed there is thrown away, too";
+    let gone = "but no row of the writer; whatever other programs committed there is discarded, too";
     assert!(lab.last_message().ends_with(gone), "{}", lab.last_message());
     let words = verified(&mut lab);
     assert!(words.contains(&format!("{none}lacks 50 kB {others}")), "{words}");
@@ -135,7 +135,7 @@ fn stranded_writes_are_reported_before_rejoin_completes() {
     let only = WriteIds::from([(1, [(5, 9)].into_iter().collect())]);
     lab.msg(Msg::Reached(OpId(3), Milestone::Counted(only)));
     assert_eq!(lab.last_message(), "5 rows of the writer are only on p: stranded (1: 5-9), 4 of them acknowledged");
-    assert!(!lab.model.shared.ops.is_empty() && lab.model.first().rejoins.is_empty(), "it is still on its way");
+    assert!(!lab.model.shared.ops.is_empty() && lab.model.first().rejoins.is_empty(), "it is still rejoining");
     let one: WriteIds = [(1, [(7, 7)].into_iter().collect())].into();
     let (route, source, only) = (RejoinedBy::Rewound, name("s1"), Ok(one.clone()));
     lab.done(
@@ -144,7 +144,7 @@ fn stranded_writes_are_reported_before_rejoin_completes() {
     );
     let end = lab.last_message();
     assert!(
-        end.ends_with("; 1 row of the writer that only p had (1: 7) is thrown away, 1 of them acknowledged"),
+        end.ends_with("; 1 row of the writer that only p had (1: 7) is discarded, 1 of them acknowledged"),
         "{end}"
     );
     // A late message from a finished operation is ignored.
@@ -156,19 +156,19 @@ fn stranded_writes_are_reported_before_rejoin_completes() {
 fn pointless_handover_is_rejected() {
     let mut lab = Lab::with(None);
     for (text, why) in [
-        ("switchover p", "is a primary already"),
-        ("failover", "is the planned way"),
+        ("switchover p", "is already a primary"),
+        ("failover", "use `switchover "),
         ("fence p", "the only primary"),
         ("fence s1", "is no primary"),
-        ("rejoin p", "the only primary that runs"),
+        ("rejoin p", "the only running primary"),
         ("rejoin s1", "healthy standby"),
-        ("follow all p", "every standby that can follow p does"),
-        ("auto-failover off", "off already"),
+        ("follow all p", "every eligible standby already follows p"),
+        ("auto-failover off", "already off"),
     ] {
         assert!(lab.command(text).is_empty(), "{text} was let through");
         assert!(lab.last_message().contains(why), "{text}: {}", lab.last_message());
     }
-    // Behind a cut that nobody has noticed yet it is as silent as a frozen one.
+    // Behind an undetected cut it is as silent as a frozen one.
     for (id, fault, fix, other) in [(1, "cut p -> s2", "heal", "s1"), (3, "freeze s1", "thaw s1", "s2")] {
         lab.command(fault);
         lab.done(id, Ok(OpOutput::Plain));
@@ -183,7 +183,7 @@ fn pointless_handover_is_rejected() {
     lab.model.groups[0].nodes.truncate(1);
     assert!(lab.command("failover").is_empty());
     assert!(
-        lab.last_message().contains("there is no standby to fail over to; `add NODE` makes one"),
+        lab.last_message().contains("there is no standby to fail over to; `add NODE` creates one"),
         "{}",
         lab.last_message()
     );
@@ -203,7 +203,7 @@ fn promoting_a_laggard_names_who_is_ahead() {
     assert!(lab.logged("s2 has 40 bytes more WAL than s1. If s1 is promoted,"));
 }
 
-/// A primary that runs keeps what the promoted one lacks; of one that is gone only the standbys can be compared.
+/// A running primary keeps what the promoted one lacks; of one that is gone only the standbys can be compared.
 #[test]
 fn promoting_a_standby_behind_a_running_primary_warns() {
     let text = "p is a primary that runs, and ahead of s1 by 40 bytes. s1 will lack that, and p stays a second primary";
@@ -226,7 +226,7 @@ fn promoting_a_standby_behind_a_running_primary_warns() {
     }
 }
 
-/// Of two in step the one looked at last always seems to be ahead.
+/// Of two in step the one sampled last always seems to be ahead.
 #[test]
 fn caught_up_standby_is_not_called_lagging() {
     let mut lab = Lab::with(None);

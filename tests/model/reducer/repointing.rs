@@ -40,17 +40,17 @@ fn standby_absent_at_failover_is_repointed_on_return() {
     lab.done(1, Ok(OpOutput::Plain));
     lab.msg(Msg::Observed(Observation::Node(name("s2"), NodeObservation::Unreachable("no answer".into()))));
     handed_to_s1(&mut lab, &[]);
-    assert!(lab.logged("s2 still follows p (it is frozen); it is told to follow s1 as soon as it answers"));
+    assert!(lab.logged("s2 still follows p (it is frozen); it will be repointed to s1 as soon as it answers"));
     assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "it doesn't hear yet");
     lab.command("thaw s2");
     let id = lab.model.shared.next_op - 1;
     lab.msg(Msg::Observed(Observation::Node(name("s2"), NodeObservation::State(NodeState::Running))));
-    assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "the last look is the one before it went");
+    assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "the last sample predates its outage");
     lab.observe("s2", standby(90));
     assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "it is still being thawed");
     lab.done(id, Ok(OpOutput::Plain));
     assert_eq!(follows(&lab.msg(Msg::Tick)), ["s2 s1"]);
-    assert!(lab.logged("s2 is back and still follows p, which is no primary any more"));
+    assert!(lab.logged("s2 is back and still follows p, which is no longer the primary"));
     assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0], "once");
     // A user's command in the meantime takes precedence.
     let mut lab = Lab::with(None);
@@ -93,17 +93,18 @@ fn split_brain_is_flagged_with_the_cost_of_each_choice() {
     lab.done(id, Ok(OpOutput::Promoted { timeline: 2, fork: Some(Lsn(100)), names: String::new() }));
     lab.observe("p", primary("", &[], 0));
     lab.observe("p", primary("", &[], 0));
-    let text = lab.model.shared.journal.entries().filter(|e| e.text.contains("p is a primary too, beside s1")).count();
+    let text =
+        lab.model.shared.journal.entries().filter(|e| e.text.contains("p is a primary too, alongside s1")).count();
     assert_eq!(text, 1, "once");
     assert!(lab.model.first().describe_split_brain().unwrap().contains("The writer writes to p."));
     lab.command("rejoin s1");
-    assert!(lab.last_message().contains("s1 is the lab's primary, and p runs beside it"), "{}", lab.last_message());
-    assert!(lab.last_message().contains("if p is, `fence s1` first"), "{}", lab.last_message());
-    // One that runs is fenced first, whoever asks.
+    assert!(lab.last_message().contains("s1 is the lab's primary, and p is a primary too"), "{}", lab.last_message());
+    assert!(lab.last_message().contains("to keep p, `fence s1` first"), "{}", lab.last_message());
+    // A running one must always be fenced first.
     assert!(lab.command("rejoin p").is_empty());
     assert_eq!(
         lab.last_message(),
-        "rejoin p: p runs as a primary beside s1 and may still acknowledge writes; `fence p` first, then `rejoin p`"
+        "rejoin p: p runs as a primary alongside s1 and may still acknowledge writes; `fence p` first, then `rejoin p`"
     );
     let next = replab::chaos::repair::next(lab.model.first(), 0).map(|c| c.to_string());
     assert_eq!(next.as_deref(), Some("fence p"), "chaos does so, too");
@@ -150,7 +151,7 @@ fn a_former_primary_is_no_rival_before_it_has_answered() {
     assert!(lab.model.first().fault_log.iter().filter(|f| f.kind == "second-primary").count() == 1);
 }
 
-/// The elected one went down while the others were being repointed: it is the primary, and nobody followed it.
+/// The elected one went down while the others were being repointed: it is the primary, and no standby followed it.
 #[test]
 fn aborted_failover_reports_no_timings() {
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
@@ -197,7 +198,7 @@ fn damage_is_never_shown_as_success() {
 fn asynchronous_loss_is_explained_by_guarantees() {
     use replab::model::lab::journal::Tone;
     for (rule, why) in
-        [("", "asynchronous commits promise nothing"), ("FIRST 1 (s1)", "no rule promised to keep the missing writes")]
+        [("", "asynchronous commits are not guaranteed"), ("FIRST 1 (s1)", "no rule guaranteed the missing writes")]
     {
         let mut lab = Lab::with(None);
         // A rule that was in force for a while, and isn't any more.
@@ -210,8 +211,9 @@ fn asynchronous_loss_is_explained_by_guarantees() {
         lab.observe_both("");
         assert_eq!(verdict(&mut lab, "p", &[(1, 3)]), "sound");
         let entry = lab.model.shared.journal.entries().next_back().unwrap();
-        let words = format!("No promise was broken: {why}; 7 acknowledged writes are lost");
-        assert!(entry.text.starts_with(&words) && entry.tone == Tone::Warn, "{entry:?}");
+        let words = format!(". No guarantee was broken: {why}");
+        assert!(entry.text.starts_with("7 acknowledged writes are lost"), "{entry:?}");
+        assert!(entry.text.contains(&words) && entry.tone == Tone::Warn, "{entry:?}");
     }
 }
 
@@ -255,7 +257,7 @@ fn replab_stall_is_not_blamed_on_nodes() {
         lab.wait_ms(100);
     }
     let reported: Vec<&str> = lab.model.shared.journal.since(text).map(|e| e.text.as_str()).collect();
-    let own = "replab stood still for 20 s. Meanwhile it looked at no node";
+    let own = "replab was stalled for 20 s. Meanwhile it sampled no node";
     assert!(reported.len() == 1 && reported[0].starts_with(own), "{reported:#?}");
     assert!(lab.model.first().handovers.is_empty() && lab.model.first().countdowns().is_empty());
     // Problems that persist are reported.

@@ -15,7 +15,7 @@ fn full_disk_pauses_the_writer_until_space_is_freed() {
     assert!(held(&lab.msg(disk(Some(900 << 20)))), "the writer is held");
     assert!(lab.logged("only 900 MB are free") && lab.logged("the floor of 1.0 GB"));
     assert!(lab.msg(disk(Some(800 << 20))).is_empty(), "it is held already");
-    assert!(held(&lab.command("clients 8")), "whatever it is told");
+    assert!(held(&lab.command("clients 8")), "whatever the command");
     assert!(held(&lab.command("resume")));
     lab.command("write 5");
     assert!(lab.logged("write 5: the disk of the nodes' data has only 800 MB free"));
@@ -24,7 +24,7 @@ fn full_disk_pauses_the_writer_until_space_is_freed() {
     assert!(lab.msg(disk(Some(1 << 30))).is_empty(), "at the edge it doesn't stop and go");
     let effects = lab.msg(disk(Some(2 << 30)));
     assert!(matches!(&effects[..], [Effect::Writer(plan)] if !plan.paused && plan.clients == 8), "{effects:?}");
-    assert!(lab.logged("the writer goes on"));
+    assert!(lab.logged("the writer resumes"));
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn endangered_slots_are_reported_once() {
 /// `rejoin` repairs a standby's own slot. An orphaned slot, or one on a server that the standby left, is dropped by SQL.
 #[test]
 fn orphaned_slot_is_dropped_not_rejoined() {
-    for (name, on, logical, nobodys) in
+    for (name, on, logical, unowned) in
         [("s1", "p", false, false), ("x", "p", false, true), ("s1", "p", true, true), ("s1", "s2", false, true)]
     {
         let mut lab = Lab::with(None);
@@ -69,11 +69,11 @@ fn orphaned_slot_is_dropped_not_rejoined() {
             lab.observe(on, Sample { slots: vec![row.clone()], ..sample });
         };
         see(&mut lab, &row);
-        let who = if nobodys { "whoever uses it" } else { name };
+        let who = if unowned { "its consumer" } else { name };
         assert!(lab.logged(&format!("it is lost unless {who} catches up")), "{}", lab.last_message());
         see(&mut lab, &SlotRow { wal_status: Some("lost".into()), ..row });
         let drop = format!("`sql {on} SELECT pg_drop_replication_slot('{name}')` drops it");
-        assert_eq!((lab.logged(&drop), lab.logged("`rejoin")), (nobodys, !nobodys), "{}", lab.last_message());
+        assert_eq!((lab.logged(&drop), lab.logged("`rejoin")), (unowned, !unowned), "{}", lab.last_message());
     }
 }
 

@@ -1,4 +1,4 @@
-//! What is said of a standby: idle, lagging, silent or disconnected.
+//! The reported status of a standby: idle, lagging, silent or disconnected.
 
 use super::primary;
 use crate::support::simulated::{Lab, name, sample, standby};
@@ -112,12 +112,12 @@ fn port_taken_by_another_program_is_reported() {
 #[test]
 fn firewall_is_reported_when_it_appears_and_disappears() {
     let mut lab = Lab::with(None);
-    let mut look = |why: Option<&str>| {
+    let mut observe = |why: Option<&str>| {
         lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::HostUnreachable(why.map(str::to_owned)))));
         lab.last_message()
     };
-    assert_eq!(look(Some("a firewall drops what s1 sends")), "a firewall drops what s1 sends");
-    assert_eq!(look(None), "connections of s1 reach this host again");
+    assert_eq!(observe(Some("a firewall drops what s1 sends")), "a firewall drops what s1 sends");
+    assert_eq!(observe(None), "connections of s1 reach this host again");
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn dead_primarys_last_sample_is_kept_and_ages() {
     lab.observe("s2", standby(100));
     let links: Vec<LinkStatus> = lab.model.first().replication_status().into_iter().map(|status| status.link).collect();
     assert!(matches!(links[..], [LinkStatus::Disconnected, LinkStatus::LastKnown { .. }]), "{links:?}");
-    assert!(!lab.logged("not connected to p any more"), "that p is dead is said");
+    assert!(!lab.logged("not connected to p any more"), "p's death is reported instead");
     // Whatever becomes of them later, and whatever s2 had noticed.
     lab.state("s1", NodeState::Frozen);
     assert_eq!(lab.model.first().replication_status()[0].link, LinkStatus::Disconnected);

@@ -43,10 +43,10 @@ fn keys_give_commands() {
         ("p", '!', "write 100"),
         ("p", 'v', "verify"),
         ("p", 'h', "heartbeat off"),
-        ("p", 'p', "not now: p is a primary already"),
+        ("p", 'p', "not now: p is already a primary"),
         ("p", 'B', "not now: nothing is broken"),
         ("p", 'c', "not now: no commit waits for a standby"),
-        ("p", ' ', "not now: no lesson plays"),
+        ("p", ' ', "not now: no lesson is running"),
     ] {
         assert_eq!(first(node, key), text, "{key}");
     }

@@ -94,9 +94,9 @@ fn windows() {
         &crate::support::models::links(),
         &with(LinkWindow { list: CommandList { with: 0, line: 4 }, ..LinkWindow::new(name("s1")) }),
     );
-    let mut beside = model.clone();
-    beside.shared.platform.sidecar_reason = Some("containers do not reach this host".to_owned());
-    both("link_beside", &beside, &with(LinkWindow::new(name("s1"))));
+    let mut sidecar = model.clone();
+    sidecar.shared.platform.sidecar_reason = Some("containers do not reach this host".to_owned());
+    both("link_beside", &sidecar, &with(LinkWindow::new(name("s1"))));
     both("steps", &model, &with(StepsWindow { entry: 0, scroll: 0 }));
     let files = FilesWindow { node: name("s1"), scroll: 0 };
     both("files", &crate::support::models::with_files(model.clone()), &with(files));

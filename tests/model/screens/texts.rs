@@ -23,7 +23,7 @@ fn details_refer_to_the_last_action() {
     press(&mut view, &model, Key::Char('J'));
     for _ in 0..3 {
         let drawn = picture(&model, &view, (160, 45));
-        assert!(drawn.contains("▸ docker pause replab-s1") && !drawn.contains("No SQL, file"), "{drawn}");
+        assert!(drawn.contains("▸ docker pause replab-s1") && !drawn.contains("no SQL, file"), "{drawn}");
         crate::support::models::log(&mut model, 2.5, Actor::Lab, Tone::Plain, "p is asked", &["SELECT 1"]);
     }
     press(&mut view, &model, Key::Esc);
@@ -128,7 +128,7 @@ fn the_console_gets_what_its_fonts_have() {
     }
 }
 
-/// What a beginner can't know is in the glossary, in sentences that can be said.
+/// What a beginner can't know is in the glossary, in complete sentences.
 #[test]
 fn words_on_the_screen_are_explained() {
     use replab::ui::glossary::{TEXT, terms};
@@ -216,7 +216,7 @@ fn essentials_are_not_truncated_on_small_screens() {
     let drawn = picture(&model, &view(), (80, 24));
     assert!(drawn.contains("╰ cut↓ ─") && !drawn.contains("±…"), "{drawn}");
     let drawn = picture(&crate::support::models::lesson_over(), &view(), (80, 24));
-    assert!(drawn.contains("1 of 1 checks held, 0 of 1 questions right") && drawn.contains("X leaves"), "{drawn}");
+    assert!(drawn.contains("1 of 1 checks passed, 0 of 1 questions right") && drawn.contains("X leaves"), "{drawn}");
     let drawn = picture(&crate::support::models::lesson_stopped(), &view(), (80, 24));
     assert!(drawn.contains("it is 8 (after 8004 ms)"), "{drawn}");
     let mut model = crate::support::models::stale();

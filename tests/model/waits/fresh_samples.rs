@@ -48,7 +48,7 @@ fn immediate_switchback_waits_for_a_sample() {
         "{effects:?}"
     );
     assert!(!lab.model.shared.ops[&OpId(begun)].deferred);
-    assert!(!lab.logged("is a primary already") && !lab.logged("doesn't stream from"));
+    assert!(!lab.logged("is already a primary") && !lab.logged("doesn't stream from"));
 }
 
 /// Waiting for a sample times out, and the error says what it needed to show.
@@ -63,7 +63,7 @@ fn waiting_for_a_sample_times_out_after_two_seconds() {
     assert!(lab.model.shared.ops.is_empty());
     assert_eq!(
         lab.last_message(),
-        "switchover p: p doesn't stream from s1, so it can't get everything; the log of p says why; `rejoin p` brings \
+        "switchover p: p doesn't stream from s1, so it can't receive all WAL; the log of p says why; `rejoin p` brings \
          p back"
     );
     assert!(lab.model.shared.finished_ops[&OpId(begun)].is_some());
@@ -105,7 +105,7 @@ fn rejoined_node_is_not_rejoined_twice() {
     assert_eq!(lab.last_message(), "rejoin p: p is a healthy standby: it streams from s1");
 }
 
-/// Nobody streams across a cut: a failover by hand needs no look to know.
+/// Nothing streams across a cut: a manual failover needs no sample to know that.
 #[test]
 fn failover_right_after_a_cut_ignores_stale_samples() {
     let mut lab = Lab::live(2);
@@ -130,7 +130,7 @@ fn heal_undoes_a_recent_pause() {
     );
 }
 
-/// "The others followed" is said where there are others.
+/// "The others followed" is reported only if there are others.
 #[test]
 fn repointing_is_not_reported_without_other_standbys() {
     for (others, reported) in [(&[][..], false), (&["s2"][..], true)] {
@@ -165,7 +165,7 @@ fn deferred_command_is_not_in_progress() {
         assert_eq!(lab.model.first().active_commands().count(), 0, "{command}");
         lab
     };
-    // Nobody is being promoted: what was read is evaluated.
+    // No node is being promoted: what was read is evaluated.
     let mut lab = put_off("promote s1");
     assert!(!lab.model.first().is_promoting());
     lab.command("verify");
@@ -183,7 +183,7 @@ fn deferred_command_is_not_in_progress() {
     assert_eq!(lab.model.first().pending_start_of(&name("p")), None);
     assert_eq!(replab::chaos::repair::next(lab.model.first(), 9_000), None, "and yet it isn't ordered twice");
     lab.state("p", NodeState::Exited(Some(1)));
-    assert_eq!(lab.last_message(), "p went down by itself (exit code 1)");
+    assert_eq!(lab.last_message(), "p went down unexpectedly (exit code 1)");
     // Others aren't refused for its sake; its own turn comes with the sample.
     let mut lab = put_off("switchover p");
     lab.observe("s1", Sample { timeline: 2, senders: vec![row("s2", "async", 1)], ..primary_with_rule("") });
@@ -194,12 +194,12 @@ fn deferred_command_is_not_in_progress() {
         lab.last_message()
     );
     lab.observe("p", Sample { timeline: 2, ..standby(100) });
-    assert!(lab.logged("switchover p: `switchover s2` is under way"), "{}", lab.last_message());
+    assert!(lab.logged("switchover p: `switchover s2` is in progress"), "{}", lab.last_message());
 }
 
 /// Rejoining the stopped primary keeps the running one.
 #[test]
-fn of_two_primaries_the_one_that_runs_is_followed() {
+fn running_one_of_two_primaries_is_followed() {
     let mut lab = two_primaries();
     lab.command_ok("heal s1 p");
     lab.command_ok("stop s1");
@@ -227,7 +227,7 @@ fn reads_move_to_the_freshest_standby() {
     }
 }
 
-/// Whoever chooses the command sees the steps that were taken for it.
+/// The user who chooses the command sees the steps that were taken for it.
 #[test]
 fn command_lists_its_steps() {
     let mut lab = Lab::live(1);

@@ -6,9 +6,9 @@ use crate::support::simulated::{Lab, primary_with_rule};
 use replab::model::lab::messages::OpOutput;
 use replab::model::nodes::sample::Sample;
 
-/// A peer is said to know something only if the information can reach it.
+/// A peer is reported to know something only if the information can reach it.
 #[test]
-fn peer_is_not_said_to_know_what_cannot_reach_it() {
+fn peer_is_not_reported_to_know_what_cannot_reach_it() {
     let text = |actions: &[&str]| {
         let mut lab = Lab::live(2);
         for action in actions {
@@ -20,11 +20,11 @@ fn peer_is_not_said_to_know_what_cannot_reach_it() {
         (&["kill s1"][..], "s1 is killed: its connections closed at once, so p knows"),
         (
             &["cut p s1", "kill s1"],
-            "s1 is killed: behind the cut p isn't told, and goes on counting it as connected until wal_sender_timeout",
+            "s1 is killed: behind the cut p isn't notified, and still counts it as connected until wal_sender_timeout",
         ),
         (
             &["cut s1 -> p", "kill s1"],
-            "s1 is killed: behind the cut p isn't told, and goes on counting it as connected until wal_sender_timeout",
+            "s1 is killed: behind the cut p isn't notified, and still counts it as connected until wal_sender_timeout",
         ),
         // What comes from s1 still passes.
         (&["cut p -> s1", "kill s1"], "s1 is killed: its connections closed at once, so p knows"),
@@ -39,20 +39,20 @@ fn peer_is_not_said_to_know_what_cannot_reach_it() {
         ),
         (&["cut p | s1 s2", "stop p"], "p is shut down cleanly: its last WAL may not have reached s1, s2"),
         (&["kill p"], "p is killed: no server accepts writes until p is started or a standby is promoted"),
-        (&["cut p -> s1"], "the way from p to s1 is cut, silently: s1 hears nothing from p, and p still hears s1"),
-        (&["cut s1 -> p", "cut p -> s1"], "the way from p to s1 is cut, silently: neither side is told"),
-        (&["freeze p", "cut p -> s1"], "the way from p to s1 is cut, silently: s1 hears nothing from p"),
+        (&["cut p -> s1"], "the link from p to s1 is cut, silently: s1 hears nothing from p, and p still hears s1"),
+        (&["cut s1 -> p", "cut p -> s1"], "the link from p to s1 is cut, silently: neither side is notified"),
+        (&["freeze p", "cut p -> s1"], "the link from p to s1 is cut, silently: s1 hears nothing from p"),
         (
             &["refuse s1 -> p"],
-            "connections are refused on the way from s1 to p: open ones are reset, so both sides know at once",
+            "connections are refused on the link from s1 to p: open ones are reset, so both sides know at once",
         ),
         (
             &["cut p s1", "refuse s1 -> p"],
-            "connections are refused on the way from s1 to p; behind the cut nobody is told until it is healed",
+            "connections are refused on the link from s1 to p; behind the cut the reset arrives only once it is healed",
         ),
         (
             &["freeze s1", "refuse s1 -> p"],
-            "connections are refused on the way from s1 to p: open ones are reset; s1 is frozen and learns of it later",
+            "connections are refused on the link from s1 to p: open ones are reset; s1 is frozen and learns of it later",
         ),
         (
             &["cut p s1", "slow p s1 80ms"],
@@ -64,11 +64,11 @@ fn peer_is_not_said_to_know_what_cannot_reach_it() {
         ),
         (
             &["cut p s1", "throttle p | s1 s2 1MB/s"],
-            "every link between p and s1, s2 carries 1MB/s and no more, on p–s1 once the cut is healed",
+            "every link between p and s1, s2 is limited to 1MB/s, on p–s1 once the cut is healed",
         ),
         (
             &["kill s1", "refuse s1 -> p"],
-            "connections are refused on the way from s1 to p: s1 is down, so none is open",
+            "connections are refused on the link from s1 to p: s1 is down, so none is open",
         ),
         (
             &["kill p", "refuse p s1"],
@@ -81,11 +81,11 @@ fn peer_is_not_said_to_know_what_cannot_reach_it() {
         (
             &["cut p s1", "refuse p | s1 s2"],
             "connections are refused on every link between p and s1, s2: open ones are reset, so both sides know at once; \
-             behind the cut (p–s1) nobody is told until it is healed",
+             behind the cut (p–s1) the reset arrives only once it is healed",
         ),
         (
             &["cut p | s1 s2", "refuse p | s1 s2"],
-            "connections are refused on every link between p and s1, s2; behind the cut nobody is told until it is healed",
+            "connections are refused on every link between p and s1, s2; behind the cut the reset arrives only once it is healed",
         ),
         (
             &["freeze s1", "freeze s2", "refuse p | s1 s2"],
@@ -98,7 +98,7 @@ fn peer_is_not_said_to_know_what_cannot_reach_it() {
         ),
         (&["freeze s1"], "s1 is frozen: connected but silent. The others give up on it only after a timeout"),
         // What a dead primary saw last is over.
-        (&["kill p", "freeze s1"], "s1 is frozen: it answers nobody"),
+        (&["kill p", "freeze s1"], "s1 is frozen: it doesn't respond"),
     ] {
         assert_eq!(text(actions), words, "{actions:?}");
     }
@@ -111,7 +111,7 @@ fn standby_dropped_behind_a_cut_is_unaware() {
     lab.command_ok("cut p s1");
     lab.observe_all("", &[("s1", 5_000)]);
     lab.observe("p", Sample { senders: vec![row("s2", "async", 1)], ..primary_with_rule("") });
-    assert_eq!(lab.last_message(), "p gave up on s1 and closed the connection; behind the cut s1 isn't told");
+    assert_eq!(lab.last_message(), "p gave up on s1 and closed the connection; behind the cut s1 isn't notified");
 }
 
 #[test]
@@ -132,14 +132,14 @@ fn a_fenced_primary_leaves_only_those_that_run() {
         }
         lab.last_message()
     };
-    let only = "p is fenced: s1 is the only primary that runs.";
+    let only = "p is fenced: s1 is the only running primary.";
     assert!(fenced(&["fence p"]).starts_with(only), "{}", fenced(&["fence p"]));
     let mut lab = two_primaries();
     lab.command("fence p");
     let fence = lab.model.shared.next_op - 1;
     lab.command_ok("freeze s1");
     lab.done(fence, Ok(OpOutput::Plain));
-    assert_eq!(lab.last_message(), "p is fenced: no primary runs now");
+    assert_eq!(lab.last_message(), "p is fenced: no primary is running");
 }
 
 /// Both are primaries still, and one of them accepts no writes.

@@ -12,7 +12,7 @@ use replab::runtime::{DataOrigin, NodeFile, NodePath, Power as _, Provision as _
 
 use tokio::sync::mpsc;
 
-/// The recipe's own check: what the official image promises, and that this one is of the present recipe.
+/// The recipe's own check: what the official image guarantees, and that this one is of the present recipe.
 async fn image_keeps_the_contract(major: u32) {
     let Some((engine, image)) = engine_or_skip(major).await else { return };
     let mut check = tokio::process::Command::new("bash");
@@ -42,7 +42,7 @@ async fn the_image_of_19_keeps_the_contract() {
     image_keeps_the_contract(19).await;
 }
 
-/// Its connections stay open, and nothing comes through them: only the pings can tell.
+/// Its connections stay open, and nothing comes through them: only the pings can detect it.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: the extended suite runs it"]
 async fn hung_engine_is_reported_in_time() {
@@ -53,7 +53,7 @@ async fn hung_engine_is_reported_in_time() {
         proxy.hang();
         let hung = Instant::now();
         lab.until(|event| matches!(event, RuntimeEvent::Engine(Some(_)))).await;
-        println!("an engine that hangs was told after {:?}", hung.elapsed());
+        println!("an engine that hangs was reported after {:?}", hung.elapsed());
         first = first.min(hung.elapsed());
         proxy.cut();
         proxy.open(true);
@@ -69,7 +69,7 @@ async fn hung_engine_is_reported_in_time() {
 async fn unreachable_registry_fails_fast() {
     let Some((engine, _)) = engine_or_skip(17).await else { return };
     let choice = ImageChoice { explicit: Some("127.0.0.1:1/nothing".into()), major: 17 };
-    let (progress, _told) = mpsc::unbounded_channel();
+    let (progress, _phases) = mpsc::unbounded_channel();
     let begun = Instant::now();
     let err = docker::pull(&engine, &choice, &progress).await.expect_err("no registry");
     assert!(begun.elapsed() < Duration::from_secs(11));
@@ -122,7 +122,7 @@ async fn taken_port_is_replaced() {
     assert_eq!(ports.iter().collect::<std::collections::BTreeSet<_>>().len(), nodes.len(), "{ports:?}");
 
     let _squatter = std::net::TcpListener::bind(("127.0.0.1", ports[0])).expect("it was free");
-    let text = NodeFile { path: NodePath::Private("told".into()), text: "before the first start".into() };
+    let text = NodeFile { path: NodePath::Private("early".into()), text: "before the first start".into() };
     lab.runtime.put(&nodes[0], std::slice::from_ref(&text)).await.expect("kept for the first start");
     lab.runtime.start(&nodes[0]).await.expect("started elsewhere");
     assert_ne!(lab.port(&nodes[0]).await, ports[0]);

@@ -32,12 +32,12 @@ async fn maintenance_does_not_restart_the_container() {
     let began = lab.started(&p).await;
     let job_of = |program: &str| NodeJob { program: program.into(), limit: TIMEOUT, ..NodeJob::default() };
     let refused = lab.runtime.run(&p, &job_of("true")).await.expect_err("it runs");
-    assert!(refused.to_string().contains("the server runs"), "{refused}");
+    assert!(refused.to_string().contains("the server is running"), "{refused}");
     // Twice: it is stopped, worked on, and started again to be stopped once more.
     for round in ["one", "two"] {
         lab.runtime.stop(&p, TIMEOUT).await.expect("stopped");
         lab.until_state(&p, NodeState::Exited(Some(0))).await;
-        assert!(!lab.runtime.is_up(&p).await.expect("a look"));
+        assert!(!lab.runtime.is_up(&p).await.expect("the node's state"));
         // Asked to stop again, it stays held.
         let again = KillContainerOptionsBuilder::new().signal("INT").build();
         lab.bare.kill_container(&lab.container(&p), Some(again)).await.expect("signalled");
@@ -84,7 +84,7 @@ async fn input_survives_an_engine_that_drops_data_on_close() {
     let Some((engine, image)) = engine_or_skip(18).await else { return };
     let mut proxy = EngineProxy::new(engine.socket());
     proxy.open_lossy();
-    let through = Engine::at(&proxy.socket()).await.expect("the engine behind the way");
+    let through = Engine::at(&proxy.socket()).await.expect("the engine behind the proxy");
     let lab = Lab::new(&engine, &image, &through);
     lab.prepare().await;
     let p = name("p");
@@ -103,7 +103,7 @@ async fn check_aborted_maintenance(mut lab: Lab, p: &NodeName, image: &docker::I
     let conf = |text: &str| NodeFile { path: NodePath::Data("postgresql.auto.conf".into()), text: text.into() };
     lab.runtime.start_to_rework(p, &[conf("nonsense = 1\n")]).await.expect("started");
     lab.until_state(p, NodeState::Exited(Some(1))).await;
-    assert!(!lab.runtime.is_up(p).await.expect("a look"));
+    assert!(!lab.runtime.is_up(p).await.expect("the node's state"));
     let args = vec!["60".to_owned()];
     let endless = NodeJob { program: "sleep".into(), args, limit: Duration::from_secs(1), ..NodeJob::default() };
     assert!(lab.runtime.run(p, &endless).await.expect_err("too long").to_string().contains("1 s"));
@@ -121,7 +121,7 @@ async fn check_aborted_maintenance(mut lab: Lab, p: &NodeName, image: &docker::I
     lab.runtime.start(p).await.expect("started");
     query(lab.port(p).await, "SELECT 1").await;
     lab.runtime.stop(p, TIMEOUT).await.expect("stopped");
-    assert!(!lab.runtime.is_up(p).await.expect("a look"), "it was waited for");
+    assert!(!lab.runtime.is_up(p).await.expect("the node's state"), "it was waited for");
     lab.runtime.start_to_rework(p, &[]).await.expect("started");
     query(lab.port(p).await, "SELECT 1").await;
     lab.runtime.stop(p, TIMEOUT).await.expect("stopped");

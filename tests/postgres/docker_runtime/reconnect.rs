@@ -14,7 +14,7 @@ use replab::runtime::{Power as _, Provision as _, RuntimeEvent};
 pub(super) async fn behind_proxy(engine: &Engine, image: &docker::Image) -> (Lab, EngineProxy, NodeName) {
     let mut proxy = EngineProxy::new(engine.socket());
     proxy.open(true);
-    let through = Engine::at(&proxy.socket()).await.expect("the engine behind the way");
+    let through = Engine::at(&proxy.socket()).await.expect("the engine behind the proxy");
     let mut lab = Lab::new(engine, image, &through);
     let p = name("p");
     lab.prepare().await;
@@ -36,7 +36,7 @@ async fn lost_engine_is_reported_and_states_refresh_afterwards() {
             proxy.open(false);
         }
         lab.until(away).await;
-        println!("a lost engine was told after {:?}", cut.elapsed());
+        println!("a lost engine was reported after {:?}", cut.elapsed());
         assert!(cut.elapsed() < Duration::from_secs(2), "too late: {:?}", cut.elapsed());
         if !answers {
             proxy.cut();

@@ -46,23 +46,23 @@ pub(super) async fn states_are_reported(lab: &mut Lab) {
 
 pub(super) async fn files_round_trip(lab: &Lab) {
     let s1 = name("s1");
-    let file = |place, text: &str| NodeFile { path: place, text: text.into() };
-    let places = [
+    let file = |path, text: &str| NodeFile { path, text: text.into() };
+    let paths = [
         NodePath::Private("passfile".into()),
         NodePath::Data("standby.signal".into()),
         NodePath::Data("d/e.conf".into()),
     ];
-    let files = [file(places[0].clone(), "a:b\n"), file(places[1].clone(), ""), file(places[2].clone(), "x")];
+    let files = [file(paths[0].clone(), "a:b\n"), file(paths[1].clone(), ""), file(paths[2].clone(), "x")];
     for node in [&s1, &name("p")] {
         lab.runtime.put(node, &files).await.expect("put");
-        for NodeFile { path: place, text } in &files {
-            assert_eq!(lab.runtime.read(node, place).await.expect("read").as_ref(), Some(text));
+        for NodeFile { path, text } in &files {
+            assert_eq!(lab.runtime.read(node, path).await.expect("read").as_ref(), Some(text));
         }
     }
     let missing = lab.runtime.read(&s1, &NodePath::Data("none".into())).await;
     assert_eq!(missing.expect("read"), None);
     let summary = job(lab, &s1, "stat", &["-c", "%a %U %n", "{private}/passfile", "{data}/d/e.conf", "{data}"]).await;
-    let path = |at: usize| lab.runtime.path(&s1, &places[at]);
+    let path = |at: usize| lab.runtime.path(&s1, &paths[at]);
     assert_eq!(summary, format!("600 postgres {}\n600 postgres {}\n700 postgres /replab/data", path(0), path(2)));
     job(lab, &s1, "rm", &["{data}/standby.signal"]).await;
 }

@@ -79,7 +79,7 @@ async fn two_primaries<R: Runtime>(mut harness: Harness<R>) {
 }
 
 /// A frozen primary is dead after the timeout, and so is one that all its standbys have lost; what it holds then is stranded.
-/// s1 and s2 are promoted at one place, each with a standby below it; the clients continue with s2. What is of s1's history is never taken
+/// s1 and s2 are promoted at the same LSN, each with a standby below it; the clients continue with s2. What is of s1's history is never taken
 /// for a copy of s2, whatever the numbers say, and after a switchover neither.
 async fn two_histories_with_one_timeline_id<R: Runtime>(mut harness: Harness<R>) {
     wait_for_writes(&mut harness, 50).await;
@@ -101,7 +101,7 @@ async fn two_histories_with_one_timeline_id<R: Runtime>(mut harness: Harness<R>)
     let own = "SELECT string_agg(t, ', ') FROM own";
     harness.until_psql("c", own, "only s1").await;
     harness.until_psql("d", own, "only s2").await;
-    assert_refused(&mut harness, "follow c s2", "c has diverged from s2: their histories have parted").await;
+    assert_refused(&mut harness, "follow c s2", "c has diverged from s2: their histories have forked").await;
     assert_refused(
         &mut harness,
         "rejoin c rewind",

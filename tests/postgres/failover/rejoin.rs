@@ -14,7 +14,7 @@ everywhere! { steady();
     node_is_rebuilt_when_rewind_fails
 }
 
-/// p is cut off with writes of its own, dies, and s1 takes its place; how many rows only p has.
+/// p is cut off with writes of its own, dies, and s1 takes over; how many rows only p has.
 async fn diverged<R: Runtime>(harness: &mut Harness<R>) -> u64 {
     wait_for_writes(harness, 100).await;
     // In this order, so that s1 has all that s2 has.
@@ -45,7 +45,7 @@ async fn rejoin_reports_first<R: Runtime>(harness: &mut Harness<R>, only: u64) {
     harness.until_true("the end of it", |m| m.shared.ops.is_empty()).await;
     let text = harness.journal();
     assert!(text.contains(&format!("{only} of them acknowledged")), "{text}");
-    assert!(at(harness.model(), &finding) < at(harness.model(), "are thrown away"), "{text}");
+    assert!(at(harness.model(), &finding) < at(harness.model(), "are discarded"), "{text}");
 }
 
 async fn the_old_primary_is_rewound<R: Runtime>(mut harness: Harness<R>) {
@@ -72,7 +72,7 @@ async fn the_old_primary_is_rewound<R: Runtime>(mut harness: Harness<R>) {
             .await,
         "1"
     );
-    assert_eq!(lost(&mut harness).await, only, "what was thrown away is lost");
+    assert_eq!(lost(&mut harness).await, only, "what was discarded is lost");
     // Nothing of its own: then it simply follows.
     harness.command("kill p").await;
     harness.command("rejoin p").await;
@@ -90,17 +90,12 @@ async fn node_is_rebuilt_when_rewind_fails<R: Runtime>(mut harness: Harness<R>) 
     let function = "pg_catalog.pg_read_binary_file(text, bigint, bigint, boolean)";
     let revoke = format!("REVOKE EXECUTE ON FUNCTION {function} FROM replab_repl");
     harness.psql_in("postgres", "s1", &revoke, |_| ()).await.unwrap();
-    // Nor may a base backup be made: p is left as pg_rewind left it, and nothing else is said of it.
+    // Nor may a base backup be made: p is left as pg_rewind left it, and nothing else is reported about it.
     harness.psql("s1", "ALTER ROLE replab_repl NOREPLICATION").await;
-    assert_refused(
-        &mut harness,
-        "rejoin p",
-        "pg_rewind was at the data of p before, so what p has now is not what it had",
-    )
-    .await;
+    assert_refused(&mut harness, "rejoin p", "pg_rewind already ran on p, so its data has changed").await;
     harness.psql("s1", "ALTER ROLE replab_repl REPLICATION").await;
-    assert_refused(&mut harness, "rejoin p rewind", "pg_rewind broke off in it").await;
-    assert_refused(&mut harness, "rejoin p rewind", "`rejoin p rebuild` makes it anew").await;
+    assert_refused(&mut harness, "rejoin p rewind", "pg_rewind was interrupted").await;
+    assert_refused(&mut harness, "rejoin p rewind", "`rejoin p rebuild` rebuilds it").await;
     let signal = NodePath::Data("standby.signal".to_owned());
     let there = harness.session.context.runtime.read(&name("p"), &signal).await.unwrap();
     assert!(there.is_some(), "started as it is, it must not be a primary");
@@ -114,7 +109,7 @@ async fn node_is_rebuilt_when_rewind_fails<R: Runtime>(mut harness: Harness<R>) 
     harness.command("rejoin p").await;
     let found = last_rejoin(harness.model()).clone();
     assert_eq!(found.method, RejoinedBy::Rebuilt);
-    assert!(found.fallback_reason.unwrap().contains("pg_rewind broke off in it") && found.only.is_err());
+    assert!(found.fallback_reason.unwrap().contains("pg_rewind was interrupted") && found.only.is_err());
     assert_rejoined(&mut harness, "p").await;
     assert_eq!(harness.psql("p", "SHOW work_mem").await, "7MB", "a copy of s1, with its own settings");
     // A requested rebuild, with no writes of its own.

@@ -96,7 +96,7 @@ async fn node_killed_during_counting_keeps_its_rows() {
     harness.kill_process_of("p", pid).await;
     harness.until_true("its end", |m| !m.shared.ops.contains_key(&op)).await;
     let why = harness.model().shared.finished_ops.get(&op).cloned().flatten().expect("it came to nothing");
-    assert!(why.contains("could not be counted") && why.contains("p stays down with all that it has"), "{why}");
+    assert!(why.contains("could not be counted") && why.contains("p stays down with its data intact"), "{why}");
     assert!(harness.model().rejoins.is_empty(), "{:?}", harness.model().rejoins);
     let own = fs::read_to_string(&conf).unwrap();
     fs::write(
@@ -156,7 +156,7 @@ async fn a_standby_that_is_ahead_cannot_follow<R: Runtime>(mut harness: Harness<
     harness.command("stop s2").await;
     harness.try_command("start s2").await.expect_err("its history is no part of its upstream's");
     until_logged(&mut harness, "s2: requested timeline").await;
-    until_logged(&mut harness, "`rejoin s2` mends it").await;
+    until_logged(&mut harness, "`rejoin s2` fixes it").await;
     harness.command("rejoin s2").await;
     assert_standby_of(&mut harness, "s2", "s1").await;
     harness.until_psql("s2", ROWS, &new).await;
@@ -193,7 +193,7 @@ async fn no_promotion_without_fencing() {
     proxy.cut();
     harness.until_true("the engine to be gone", |m| m.shared.engine_down.is_some()).await;
     harness.session.submit("cut p | s1 s2".parse().unwrap(), replab::model::commands::Origin::User);
-    until_logged(&mut harness, "p could not be fenced, so nobody is promoted").await;
+    until_logged(&mut harness, "p could not be fenced, so no node is promoted").await;
     for standby in ["s1", "s2"] {
         assert_eq!(harness.psql(standby, "SELECT pg_is_in_recovery()").await, "t");
     }

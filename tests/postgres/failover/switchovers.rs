@@ -26,12 +26,12 @@ async fn switchover_loses_nothing<R: Runtime>(mut harness: Harness<R>) {
     harness.command("sync first 1 (s1, s2)").await;
     harness.command("set work_mem 7MB on p").await;
     wait_for_writes(&mut harness, 200).await;
-    assert_refused(&mut harness, "switchover p", "is a primary already").await;
-    assert_refused(&mut harness, "failover", "`switchover s1` is the planned way").await;
+    assert_refused(&mut harness, "switchover p", "is already a primary").await;
+    assert_refused(&mut harness, "failover", "use `switchover s1`").await;
     harness.command("switchover s1").await;
     check_timings(&mut harness).await;
     assert_eq!(harness.model().primary, Some(name("s1")));
-    assert_eq!(harness.psql("s1", "SHOW synchronous_standby_names").await, "FIRST 1 (s2)", "the rule came along");
+    assert_eq!(harness.psql("s1", "SHOW synchronous_standby_names").await, "FIRST 1 (s2)", "the rule was carried over");
     for standby in ["p", "s2"] {
         assert_standby_of(&mut harness, standby, "s1").await;
     }
@@ -70,19 +70,19 @@ async fn switchover_waits_for_one_that_is_behind<R: Runtime>(mut harness: Harnes
     falls_behind(&mut harness, "100kB/s").await;
     let took = harness.command("switchover s1").await;
     assert!(took > Duration::from_secs(2), "400 kB came within {took:?}");
-    let booked = acked(harness.model());
+    let acked_before = acked(harness.model());
     harness.command("heal").await;
     wait_for_writes(&mut harness, 100).await;
     assert_eq!(harness.model().primary, Some(name("s1")));
     assert_eq!(lost(&mut harness).await, 0);
     quiesce(&mut harness).await;
     let rows = harness.psql("s1", ROWS).await;
-    assert!(rows.parse::<u64>().unwrap() >= booked + 100, "{rows} rows, {booked} were acknowledged before");
+    assert!(rows.parse::<u64>().unwrap() >= acked_before + 100, "{rows} rows, {acked_before} were acknowledged before");
     harness.until_psql("p", ROWS, &rows).await;
     harness.close().await;
 }
 
-/// s1 is lost while p stops, and lacks what p has: p is started again, and nobody is promoted.
+/// s1 is lost while p stops, and lacks what p has: p is started again, and no node is promoted.
 async fn lossy_switchover_is_aborted<R: Runtime>(mut harness: Harness<R>) {
     falls_behind(&mut harness, "50kB/s").await;
     harness.session.submit("switchover s1".parse().unwrap(), Origin::User);
@@ -133,7 +133,7 @@ async fn a_laggard_is_promoted_with_a_warning<R: Runtime>(mut harness: Harness<R
     );
     assert_standby_of(&mut harness, "s2", "s1").await;
     assert_refused(&mut harness, "rejoin s2", "is a healthy standby").await;
-    assert_refused(&mut harness, "rejoin s1", "is the only primary that runs").await;
+    assert_refused(&mut harness, "rejoin s1", "is the only running primary").await;
     harness.close().await;
 }
 

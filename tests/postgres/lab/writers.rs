@@ -56,7 +56,7 @@ async fn heartbeat_runs<R: Runtime>(harness: &mut Harness<R>) {
         let now = harness.psql("p", beat).await;
         same = if now == last { same + 1 } else { 0 };
         last = now;
-        assert!(Instant::now() < end, "it goes on beating");
+        assert!(Instant::now() < end, "the heartbeat continues");
     }
     harness.command("heartbeat on").await;
     let again = format!("SELECT beat <> {last} FROM replab.heartbeat WHERE id = 1");
@@ -79,15 +79,15 @@ async fn idle_means_no_writes<R: Runtime>(harness: &mut Harness<R>) {
     harness.until_true("s1 to be idle", |m| s1(m).idle).await;
     harness.psql("p", "CREATE TABLE others (turn int, payload text)").await;
     let mut samples: Vec<(Option<Stamp>, bool, bool)> = Vec::new();
-    let look = |m: Model| {
+    let on_sample = |m: Model| {
         let seen = m.node(&name("p")).unwrap().seen;
         if samples.last().is_none_or(|(last, ..)| *last != seen) {
             samples.push((seen, s1(m).behind == Some(0), s1(m).idle));
         }
     };
-    harness.psql_while("p", OTHER_WRITER, look).await.unwrap();
+    harness.psql_while("p", OTHER_WRITER, on_sample).await.unwrap();
     let counted = |wanted| samples.iter().filter(|(_, level, idle)| (*level, *idle) == wanted).count();
-    println!("{} looks: {} level, {} idle", samples.len(), counted((true, false)), counted((true, true)));
+    println!("{} samples: {} level, {} idle", samples.len(), counted((true, false)), counted((true, true)));
     assert!(samples.len() >= 6 && counted((true, false)) > 0, "{samples:?}");
     // Before the writing, across its beginning, across its end.
     assert!(counted((true, true)) <= 3, "{samples:?}");

@@ -24,7 +24,7 @@ async fn firewalled_containers_use_sidecar_relays() {
     let walled =
         Harness::in_docker_firewalled(18, RelayMode::Auto, Topology::primary_with(2), WriterPlan::default()).await;
     let Some((mut harness, _proxy, _firewall)) = walled else { return };
-    let why = harness.model().shared.platform.sidecar_reason.clone().expect("they are beside the nodes");
+    let why = harness.model().shared.platform.sidecar_reason.clone().expect("the relays run as a sidecar");
     assert!(why.contains("reaches this host at") && harness.model().shared.platform.direct_links.is_none(), "{why}");
     harness.command("heartbeat off").await;
     harness.command("cut p s1").await;
@@ -34,7 +34,7 @@ async fn firewalled_containers_use_sidecar_relays() {
     raw_engine().await.expect("an engine").kill_container(&helper, Some(kill)).await.unwrap();
     harness
         .until_true("they are back", |m| {
-            m.shared.journal.entries().any(|e| e.text.contains("a new container carries the links"))
+            m.shared.journal.entries().any(|e| e.text.contains("a new relay container is running"))
         })
         .await;
     blocked(&mut harness, &["s1"]).await;

@@ -132,11 +132,11 @@ impl CellRun {
         self.apply_mode(&mut harness, mode).await;
         let began = harness.model().shared.now;
         let shown_ms = self.inject(&mut harness).await;
-        let sight = self.watch(&mut harness).await;
+        let symptom = self.watch(&mut harness).await;
         let client = self.client.take();
 
-        let said = warnings_since(harness.model(), began);
-        let mended_ms = self.recover(&mut harness).await;
+        let messages = warnings_since(harness.model(), began);
+        let recovery_ms = self.recover(&mut harness).await;
         let lost = if mode.has_masters() {
             self.verify_copies(&mut harness).await
         } else {
@@ -147,17 +147,17 @@ impl CellRun {
             fault: self.row.key.to_owned(),
             mode: mode.name.to_owned(),
             backend: backend_name(self.backend),
-            symptom: sight,
+            symptom,
             silence_ms: client.silence_ms,
             acked: counts.acked,
             unknown: counts.unknown,
             lost,
-            messages: said,
+            messages,
             shown_ms,
-            recovery_ms: mended_ms,
+            recovery_ms,
         };
         println!("{cell:?}");
-        assert_eq!(sight, self.row.symptom(mode), "{}, {}: {cell:#?}", self.row.key, mode.name);
+        assert_eq!(symptom, self.row.symptom(mode), "{}, {}: {cell:#?}", self.row.key, mode.name);
         self.assert_messages(&cell, mode);
         let is_logged = |group: Model| group.fault_log.iter().any(|span| span.from >= began);
         assert!(harness.session.lab.iter().any(is_logged), "no fault for the report\n{}", harness.journal());
@@ -167,15 +167,15 @@ impl CellRun {
 
     /// Asserts that the required messages appeared, and that waiting commits are reported only where possible.
     fn assert_messages(&self, cell: &Cell, mode: &Mode) {
-        let said = |words: &str| cell.messages.iter().any(|text| text.contains(words));
+        let reported = |words: &str| cell.messages.iter().any(|text| text.contains(words));
         for words in self.row.says {
-            assert!(said(words), "{}, {}: \"{words}\" isn't said: {:#?}", cell.fault, mode.name, cell.messages);
+            assert!(reported(words), "{}, {}: \"{words}\" isn't reported: {:#?}", cell.fault, mode.name, cell.messages);
         }
-        assert!(!said("can't apply a change"), "no primary wrote what another can't have: {:#?}", cell.messages);
-        let waits = said("wait for a synchronous standby");
+        assert!(!reported("can't apply a change"), "no primary wrote what another can't have: {:#?}", cell.messages);
+        let waits = reported("wait for a synchronous standby");
         assert!(mode.guarantees || !waits, "{}, {}: {:#?}", cell.fault, mode.name, cell.messages);
         // Of a primary that is frozen or away itself nothing can be known.
-        let known = self.row.mend == HEAL || self.row.loses;
+        let known = self.row.recovery == HEAL || self.row.loses;
         let must = known && mode.guarantees && matches!(cell.symptom, Symptom::Waits | Symptom::Pauses);
         assert!(waits || !must, "{}, {}: {:#?}", cell.fault, mode.name, cell.messages);
     }
@@ -186,7 +186,7 @@ impl CellRun {
             harness.command(command).await;
         }
         // The heartbeat must have come for a while before silence means anything.
-        harness.until_true("the heart to be warm", |m| m.shared.now.ms_since(m.heartbeat_since) > 1_600).await;
+        harness.until_true("the heartbeat to warm up", |m| m.shared.now.ms_since(m.heartbeat_since) > 1_600).await;
         self.until_healthy(harness, mode.guarantees || mode.name == "local").await;
     }
 
@@ -197,11 +197,11 @@ impl CellRun {
 
     async fn until_healthy<R: Runtime>(&self, harness: &mut Harness<R>, counts: bool) {
         if self.mode.has_masters() {
-            let flows = |m: Model| {
+            let all_streaming = |m: Model| {
                 m.shared.subscription_status.len() == 6
                     && m.shared.subscription_status.iter().all(|flow| flow.state.is_healthy())
             };
-            harness.until_true("all primaries to get each other's writes", flows).await;
+            harness.until_true("all primaries to get each other's writes", all_streaming).await;
         } else {
             all_stream(harness, counts).await;
         }
@@ -230,10 +230,10 @@ impl CellRun {
                 harness.kill_process_of(self.nodes()[0], sessions.split(' ').next().unwrap().parse().unwrap()).await;
             }
             Injection::Slot => {
-                let look = |m: Model| self.client.borrow_mut().observe(m);
-                drop(harness.psql_while(self.nodes()[0], "CHECKPOINT", look).await.unwrap());
+                let on_sample = |m: Model| self.client.borrow_mut().observe(m);
+                drop(harness.psql_while(self.nodes()[0], "CHECKPOINT", on_sample).await.unwrap());
             }
-            Injection::Engine => self.proxy.as_mut().expect("a way").cut(),
+            Injection::Engine => self.proxy.as_mut().expect("the engine proxy").cut(),
         }
         let condition: Option<Condition> = match self.row.shown {
             Indication::Holds(text) => Some(text.parse().unwrap()),
@@ -244,35 +244,35 @@ impl CellRun {
             (Indication::Engine, _) => m.shared.engine_down.is_some(),
             (Indication::Holds(_), condition) => condition.as_ref().is_some_and(|c| c.check(m).0),
         };
-        let look = |m: Model| {
+        let on_sample = |m: Model| {
             self.client.borrow_mut().observe(m);
             is_shown(m)
         };
-        harness.until_true("the fault to be shown", look).await;
+        harness.until_true("the fault to be shown", on_sample).await;
         let took = began.elapsed();
-        harness.until_true("the act to end", |m| m.shared.ops.is_empty()).await;
+        harness.until_true("the action to end", |m| m.shared.ops.is_empty()).await;
         took.as_millis() as u64
     }
 
     /// Observes the clients for a while.
     async fn watch<R: Runtime>(&self, harness: &mut Harness<R>) -> Symptom {
-        let look = |m: Model| self.client.borrow_mut().observe(m);
-        harness.during(tokio::time::sleep(WINDOW), look).await;
+        let on_sample = |m: Model| self.client.borrow_mut().observe(m);
+        harness.during(tokio::time::sleep(WINDOW), on_sample).await;
         // Where the primary itself is healthy and a standby is left, PostgreSQL gives up on the silent one in the end.
-        let hopeless = self.row.mend.first() == Some(&"failover");
+        let hopeless = self.row.recovery.first() == Some(&"failover");
         let end = Instant::now() + MAX_WINDOW;
         while !hopeless && !self.client.borrow().is_served() && Instant::now() < end {
-            harness.during(tokio::time::sleep(Duration::from_millis(20)), look).await;
+            harness.during(tokio::time::sleep(Duration::from_millis(20)), on_sample).await;
         }
-        let mut sight = self.client.borrow().symptom();
+        let mut symptom = self.client.borrow().symptom();
         if let Some(before) = &self.sessions
-            && matches!(sight, Symptom::GoesOn | Symptom::Pauses)
+            && matches!(symptom, Symptom::Continues | Symptom::Pauses)
             && harness.psql(self.nodes()[0], SESSIONS).await != *before
         {
             // So short that the writer's reports didn't catch it.
-            sight = Symptom::ComesBack;
+            symptom = Symptom::Reconnects;
         }
-        sight
+        symptom
     }
 
     async fn recover<R: Runtime>(&mut self, harness: &mut Harness<R>) -> u64 {
@@ -281,13 +281,13 @@ impl CellRun {
             proxy.open(true);
             harness.until_true("the engine", |m| m.shared.engine_down.is_none()).await;
         }
-        for command in self.row.mend {
+        for command in self.row.recovery {
             harness.command(command).await;
         }
         self.until_healthy(harness, false).await;
         let took = began.elapsed();
-        assert!(took < RECOVERY_TIMEOUT, "mended only after {} ms\n{}", took.as_millis(), harness.journal());
-        assert_eq!(harness.model().faults(), [], "nothing is left of it");
+        assert!(took < RECOVERY_TIMEOUT, "recovered only after {} ms\n{}", took.as_millis(), harness.journal());
+        assert_eq!(harness.model().faults(), [], "no fault remains");
         took.as_millis() as u64
     }
 
@@ -317,7 +317,7 @@ impl CellRun {
         for name in ["a", "b", "c"] {
             harness.command(&format!("pause by {name}")).await;
         }
-        harness.until_true("no write under way", |m| m.ledger.counts().pending == 0).await;
+        harness.until_true("no write in progress", |m| m.ledger.counts().pending == 0).await;
         for other in ["b", "c"] {
             harness.command(&format!("diff a {other}")).await;
             let copies = &harness.model().shared.copies.as_ref().expect("a comparison").1;
@@ -381,13 +381,13 @@ fn flat(ids: &WriteIds) -> Vec<(u32, u64)> {
 async fn all_stream<R: Runtime>(harness: &mut Harness<R>, counts: bool) {
     let streams = move |m: Model| {
         let primary = m.primary.clone();
-        let ladder = m.replication_status();
+        let standbys = m.replication_status();
         let one = |r: &replab::model::replication::status::StandbyStatus| {
             r.upstream == primary
                 && r.link == LinkStatus::Connected("streaming".into())
                 && (!counts || r.sync_state != Some(SyncState::Async))
         };
-        ladder.len() == 2 && ladder.iter().all(one)
+        standbys.len() == 2 && standbys.iter().all(one)
     };
     harness.until_true("both standbys to stream", streams).await;
     let is_primary = |m: Model| m.primary_node().is_some_and(|n| n.answers() && n.role() == Some(Role::Primary));
@@ -399,13 +399,13 @@ fn warnings_since(model: Model, since: Stamp) -> Vec<String> {
     let amiss = |e: &&replab::model::lab::journal::JournalEntry| {
         e.at >= since && e.actor == Actor::Lab && matches!(e.tone, Tone::Warn | Tone::Bad | Tone::Good)
     };
-    let mut said: Vec<String> = Vec::new();
+    let mut messages: Vec<String> = Vec::new();
     for text in model.shared.journal.entries().filter(amiss).map(|e| without_numbers(&e.text)) {
-        if !said.contains(&text) {
-            said.push(text);
+        if !messages.contains(&text) {
+            messages.push(text);
         }
     }
-    said
+    messages
 }
 
 /// Numbers that stand alone become an ellipsis; those of names stay.
@@ -458,9 +458,9 @@ impl ClientObserver {
         match self.is_served() {
             false if self.trouble => Symptom::Ends,
             false => Symptom::Waits,
-            true if self.trouble || self.unanswered => Symptom::ComesBack,
+            true if self.trouble || self.unanswered => Symptom::Reconnects,
             true if self.silence_ms > GAP_MS => Symptom::Pauses,
-            true => Symptom::GoesOn,
+            true => Symptom::Continues,
         }
     }
 }

@@ -61,7 +61,8 @@ pub enum Indication {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Symptom {
     /// Commits continue.
-    GoesOn,
+    #[serde(rename = "GoesOn")]
+    Continues,
     /// Commits stall, then resume automatically.
     Pauses,
     /// Commits block until the user intervenes.
@@ -69,17 +70,18 @@ pub enum Symptom {
     /// Its connections end, and new ones are refused.
     Ends,
     /// Connections close, and the client reconnects automatically.
-    ComesBack,
+    #[serde(rename = "ComesBack")]
+    Reconnects,
 }
 
 impl Symptom {
     pub fn description(self) -> &'static str {
         match self {
-            Self::GoesOn => "commits go on",
-            Self::Pauses => "commits wait, then go on by themselves",
+            Self::Continues => "commits continue",
+            Self::Pauses => "commits wait, then resume automatically",
             Self::Waits => "commits wait",
             Self::Ends => "connections end, new ones are refused",
-            Self::ComesBack => "connections end; the clients come back",
+            Self::Reconnects => "connections end; the clients reconnect",
         }
     }
 }
@@ -94,7 +96,8 @@ pub struct MatrixFault {
     pub shown: Indication,
     /// What the lab must say of it, in every mode; numbers left out.
     pub says: &'static [&'static str],
-    pub mend: &'static [&'static str],
+    /// The commands that recover from it.
+    pub recovery: &'static [&'static str],
     /// What the clients see under async, FIRST, ANY and local, in the order of [`MODES`]; between primaries all are the same.
     pub symptoms: [Symptom; 4],
     /// Whether the clients get acknowledgements of writes that no standby has: then async and local lose some at the failover.
@@ -104,12 +107,12 @@ pub struct MatrixFault {
 impl MatrixFault {
     /// What the clients see in this mode.
     pub fn symptom(&self, mode: &Mode) -> Symptom {
-        let place = MODES.iter().position(|one| one.name == mode.name).unwrap_or_default();
-        self.symptoms.get(place).copied().unwrap_or(self.symptoms[0])
+        let index = MODES.iter().position(|one| one.name == mode.name).unwrap_or_default();
+        self.symptoms.get(index).copied().unwrap_or(self.symptoms[0])
     }
 }
 
-use Symptom::{ComesBack, Ends, GoesOn, Pauses, Waits};
+use Symptom::{Continues, Ends, Pauses, Reconnects, Waits};
 
 const FAILOVER: &[&str] = &["failover", "rejoin p"];
 /// p answers still, but for its links.
@@ -130,8 +133,8 @@ const fn of_links(
         injection: Injection::Commands(cut),
         shown: Indication::Holds("link(s1) = last-known"),
         says,
-        mend: HEAL,
-        symptoms: [GoesOn, Pauses, GoesOn, GoesOn],
+        recovery: HEAL,
+        symptoms: [Continues, Pauses, Continues, Continues],
         loses: false,
     }
 }
@@ -140,7 +143,7 @@ const fn of_primary(
     key: &'static str,
     name: &'static str,
     injection: &'static [&'static str],
-    sight: Symptom,
+    symptom: Symptom,
     says: &'static [&'static str],
 ) -> MatrixFault {
     MatrixFault {
@@ -149,8 +152,8 @@ const fn of_primary(
         injection: Injection::Commands(injection),
         shown: Indication::Holds("link(s1) = last-known"),
         says,
-        mend: FAILOVER,
-        symptoms: [sight; 4],
+        recovery: FAILOVER,
+        symptoms: [symptom; 4],
         loses: false,
     }
 }
@@ -177,10 +180,10 @@ pub const FAULTS: &[MatrixFault] = &[
         )
     },
     MatrixFault {
-        mend: FAILOVER_AND_HEAL,
+        recovery: FAILOVER_AND_HEAL,
         ..of_primary(
             "cut-primary",
-            "The primary is cut off from everybody, its clients too",
+            "The primary is cut off from all nodes and its clients",
             &["isolate p"],
             Waits,
             &["every link of p is cut, silently", SILENT],
@@ -188,7 +191,7 @@ pub const FAULTS: &[MatrixFault] = &[
     },
     MatrixFault {
         shown: Indication::Holds("state(s1) = down"),
-        symptoms: [GoesOn; 4],
+        symptoms: [Continues; 4],
         ..of_links(
             "kill-standby",
             "A standby is killed",
@@ -209,8 +212,8 @@ pub const FAULTS: &[MatrixFault] = &[
         &["the link between p and s1 is cut, silently", SILENT],
     ),
     MatrixFault {
-        mend: FAILOVER_AND_HEAL,
-        symptoms: [GoesOn, Waits, Waits, GoesOn],
+        recovery: FAILOVER_AND_HEAL,
+        symptoms: [Continues, Waits, Waits, Continues],
         loses: true,
         ..of_links(
             "cut-group",
@@ -221,7 +224,7 @@ pub const FAULTS: &[MatrixFault] = &[
     },
     of_links(
         "cut-one-way",
-        "A standby hears, and isn't heard",
+        "A standby's replies are cut off",
         &["cut s1 -> p"],
         &["p hears nothing from s1, and s1 still hears p", SILENT],
     ),
@@ -231,8 +234,8 @@ pub const FAULTS: &[MatrixFault] = &[
         injection: Injection::Backend,
         shown: Indication::Logged("a server process of p was killed"),
         says: &["a server process of p was killed: PostgreSQL ends all its sessions and recovers"],
-        mend: &[],
-        symptoms: [ComesBack; 4],
+        recovery: &[],
+        symptoms: [Reconnects; 4],
         loses: false,
     },
     MatrixFault {
@@ -241,8 +244,8 @@ pub const FAULTS: &[MatrixFault] = &[
         injection: Injection::Slot,
         shown: Indication::Holds("slot_status(s1) = lost"),
         says: &["s1 is not connected to p any more", "the slot s1 on p is lost"],
-        mend: &["remove s1", "add s1"],
-        symptoms: [GoesOn; 4],
+        recovery: &["remove s1", "add s1"],
+        symptoms: [Continues; 4],
         loses: false,
     },
     MatrixFault {
@@ -251,8 +254,8 @@ pub const FAULTS: &[MatrixFault] = &[
         injection: Injection::Commands(&["replay pause s1"]),
         shown: Indication::Holds("replay_paused(s1) = yes"),
         says: &["replay on s1 is paused: it receives and flushes, but shows nothing new"],
-        mend: HEAL,
-        symptoms: [GoesOn; 4],
+        recovery: HEAL,
+        symptoms: [Continues; 4],
         loses: false,
     },
     MatrixFault {
@@ -260,9 +263,9 @@ pub const FAULTS: &[MatrixFault] = &[
         name: "The engine stops answering",
         injection: Injection::Engine,
         shown: Indication::Engine,
-        says: &["the engine stopped answering", "what is shown is the last known"],
-        mend: &[],
-        symptoms: [GoesOn; 4],
+        says: &["the engine stopped answering", "showing the last known state"],
+        recovery: &[],
+        symptoms: [Continues; 4],
         loses: false,
     },
 ];
@@ -272,7 +275,7 @@ const fn between(
     key: &'static str,
     name: &'static str,
     injection: &'static [&'static str],
-    (shown, sight): (&'static str, Symptom),
+    (shown, symptom): (&'static str, Symptom),
     says: &'static [&'static str],
 ) -> MatrixFault {
     MatrixFault {
@@ -281,8 +284,8 @@ const fn between(
         injection: Injection::Commands(injection),
         shown: Indication::Holds(shown),
         says,
-        mend: HEAL,
-        symptoms: [sight; 4],
+        recovery: HEAL,
+        symptoms: [symptom; 4],
         loses: false,
     }
 }
@@ -293,14 +296,14 @@ pub const BETWEEN_MASTERS: &[MatrixFault] = &[
     between("freeze-primary", "a is frozen", &["freeze a"], ("state(a) = frozen", Waits), &["a is frozen"]),
     between(
         "cut-primary",
-        "a is cut off from everybody, its clients too",
+        "a is cut off from all nodes and its clients",
         &["isolate a"],
         ("streaming_subscriptions(a) = 0", Waits),
         &["every link of a is cut"],
     ),
     MatrixFault {
         shown: Indication::Logged("b is killed"),
-        ..between("kill-standby", "b is killed", &["kill b"], ("", GoesOn), &["no server of group b accepts writes"])
+        ..between("kill-standby", "b is killed", &["kill b"], ("", Continues), &["no server of group b accepts writes"])
     },
     MatrixFault {
         shown: Indication::Logged("b is frozen"),
@@ -308,7 +311,7 @@ pub const BETWEEN_MASTERS: &[MatrixFault] = &[
             "freeze-standby",
             "b is frozen",
             &["freeze b"],
-            ("", GoesOn),
+            ("", Continues),
             &["nothing that b writes reaches a any more"],
         )
     },
@@ -316,47 +319,47 @@ pub const BETWEEN_MASTERS: &[MatrixFault] = &[
         "cut-standby",
         "b is cut off from a",
         &["cut a b"],
-        ("streaming_subscriptions(a) = 1", GoesOn),
+        ("streaming_subscriptions(a) = 1", Continues),
         &["nothing that a writes reaches b any more"],
     ),
     between(
         "cut-group",
         "a and its clients are cut off from b and c",
         &["cut a | b c"],
-        ("streaming_subscriptions(a) = 0", GoesOn),
+        ("streaming_subscriptions(a) = 0", Continues),
         &[],
     ),
     between(
         "cut-one-way",
-        "b hears a, and a doesn't hear b",
+        "the link from b to a is cut",
         &["cut b -> a"],
-        ("streaming_subscriptions(a) = 1", GoesOn),
+        ("streaming_subscriptions(a) = 1", Continues),
         &["nothing that b writes reaches a any more"],
     ),
     MatrixFault {
         injection: Injection::Backend,
         shown: Indication::Logged("a server process of a was killed"),
-        mend: &[],
+        recovery: &[],
         ..between(
             "kill-backend",
             "One backend of a is killed",
             &[],
-            ("", ComesBack),
+            ("", Reconnects),
             &["a server process of a was killed"],
         )
     },
     MatrixFault {
         injection: Injection::Slot,
         shown: Indication::Logged("the slot a_to_b on a is lost"),
-        mend: &["start b", "leave b", "join a b", "join b c"],
+        recovery: &["start b", "leave b", "join a b", "join b c"],
         loses: true,
-        ..between("lose-slot", "b's slot on a is lost", &[], ("", GoesOn), &["b gets nothing more of what a writes"])
+        ..between("lose-slot", "b's slot on a is lost", &[], ("", Continues), &["b gets nothing more of what a writes"])
     },
     MatrixFault {
         injection: Injection::Engine,
         shown: Indication::Engine,
-        mend: &[],
-        ..between("lose-engine", "The engine stops answering", &[], ("", GoesOn), &["the engine stopped answering"])
+        recovery: &[],
+        ..between("lose-engine", "The engine stops answering", &[], ("", Continues), &["the engine stopped answering"])
     },
 ];
 

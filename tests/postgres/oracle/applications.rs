@@ -112,7 +112,7 @@ struct AppClaims {
     strays: u64,
 }
 
-/// The answers before, what the screen said, the answers after.
+/// The answers before, what the screen showed, the answers after.
 #[derive(Clone, Debug)]
 pub struct AppCapture {
     before: BTreeMap<String, AppSnapshot>,
@@ -131,7 +131,7 @@ fn programs<R: Runtime>(harness: &Harness<R>) -> Option<[u64; 3]> {
     view.focus_on(Panel::Writes);
     let picture = ui::render_to_buffer(&harness.session.lab, &view);
     let text: String = picture.content.iter().map(Cell::symbol).collect();
-    let (_, summary) = text.split_once("your programs: ")?;
+    let (_, summary) = text.split_once("your apps: ")?;
     let number = |part: &str| part.split(' ').next()?.replace(',', "").parse().ok();
     let metrics: Vec<u64> = summary.splitn(4, ", ").take(3).filter_map(number).collect();
     Some(metrics.try_into().unwrap_or_else(|metrics| panic!("{metrics:?} of {summary}")))
@@ -174,22 +174,22 @@ impl AppCapture {
             }
         };
         let (claims, wrote_to, read_from) = (&self.claims, &self.wrote_to, &self.read_from);
-        let text = format!("{:?} is said to be the primary, and the program writes to {wrote_to}", claims.primary);
+        let text = format!("{:?} is reported to be the primary, and the program writes to {wrote_to}", claims.primary);
         find(claims.primary.as_ref() != Some(wrote_to), "address", text);
         let role = |node: &str| {
             Some(self.before.get(node)?.recovery).filter(|r| Some(*r) == self.after.get(node).map(|s| s.recovery))
         };
-        find(role(wrote_to) == Some(true), "address", format!("{wrote_to} is no primary"));
+        find(role(wrote_to) == Some(true), "address", format!("{wrote_to} is not a primary"));
         find(role(read_from) == Some(false), "address", format!("{read_from} is no standby"));
 
-        find(claims.strays > 0, "verify", format!("{} rows are said to be nobody's", claims.strays));
+        find(claims.strays > 0, "verify", format!("{} rows are reported as written by no client", claims.strays));
         for (node, reported) in &claims.rows {
             let rows = [&self.before, &self.after].map(|answers| answers.get(node).map(|s| s.rows));
             let is_untrue = rows[0] == rows[1] && rows[0].is_some_and(|rows| rows != *reported);
             find(
                 is_untrue,
                 "verify",
-                format!("{node} is said to have {reported} rows of the lab's clients, and has {rows:?}"),
+                format!("{node} is reported to have {reported} rows of the lab's clients, and has {rows:?}"),
             );
         }
 
@@ -200,7 +200,7 @@ impl AppCapture {
         let (before, after) = (sessions(&self.before), sessions(&self.after));
         if before == after && !before.is_empty() {
             let [open, waiting, trips] = claims.programs.unwrap_or_default();
-            let text = format!("{:?} is said, with sessions {before:?} and {} rows", claims.programs, self.written);
+            let text = format!("{:?} is reported, with sessions {before:?} and {} rows", claims.programs, self.written);
             find(open != before.len() as u64 || waiting > open, "connections", text.clone());
             // Some were acknowledged since they were counted.
             find(trips + 20 < self.written, "round trips", text);
@@ -230,8 +230,8 @@ pub async fn injected_mismatches_are_detected() {
         planted.read_from.clone_from(&captured.wrote_to);
         assert!(planted.findings().iter().any(|f| f.kind == "address"), "{planted:?}");
         assert_detected(&captured, "connections", |s| s.programs = None);
-        assert_detected(&captured, "connections", |s| s.programs.as_mut().expect("they are told")[0] += 1);
-        assert_detected(&captured, "round trips", |s| s.programs.as_mut().expect("they are told")[2] = 0);
+        assert_detected(&captured, "connections", |s| s.programs.as_mut().expect("they are shown")[0] += 1);
+        assert_detected(&captured, "round trips", |s| s.programs.as_mut().expect("they are shown")[2] = 0);
         assert_detected(&captured, "verify", |s| *s.rows.get_mut("s1").expect("it was read") += captured.written);
         assert_detected(&captured, "verify", |s| s.strays = captured.written);
         if is_first {

@@ -11,7 +11,7 @@ const SILENT_MS: f64 = 1_500.0;
 /// A reply younger than this comes from one that answers.
 const RESPONSIVE_MS: f64 = 300.0;
 /// A backend that ends while it is sampled is still listed for a moment.
-const SETTLED_MS: u64 = 200;
+const GRACE_MS: u64 = 200;
 
 /// One mismatch: its kind, and what each side reported.
 #[derive(Clone, Debug)]
@@ -95,7 +95,7 @@ impl<'a> Checker<'a> {
         let short = upper.is_some_and(|up| {
             pair.after.limits.iter().any(|(name, limit)| up.after.limits.get(name).is_some_and(|upper| upper > limit))
         });
-        let text = |truth: &str| format!("replay on {}: said to be paused by {reported}; {truth}", node.name);
+        let text = |truth: &str| format!("replay on {}: reported to be paused by {reported}; {truth}", node.name);
         match (reported, pauses) {
             ("nobody", [true, true]) => Some(finding("pause", text("it is paused"))),
             ("person" | "postgresql", [false, false]) => Some(finding("pause", text("it isn't"))),
@@ -103,7 +103,7 @@ impl<'a> Checker<'a> {
                 Some(finding("pause", text("no limit is too low")))
             }
             ("person", [true, true]) if short && !self.ordered.contains(&node.name) => {
-                Some(finding("pause", text("nobody paused it, and a limit is too low")))
+                Some(finding("pause", text("the user didn't pause it, and a limit is too low")))
             }
             _ => None,
         }
@@ -112,18 +112,19 @@ impl<'a> Checker<'a> {
     fn rule(&self) -> Option<Finding> {
         let (server, reported) = self.screen.rule.as_ref()?;
         let pair = self.pair(server).filter(|_| self.sampled_between(server))?;
-        (pair.before.rule == pair.after.rule && pair.before.rule != *reported)
-            .then(|| finding("rule", format!("{server} is said to have `{reported}`, and has `{}`", pair.before.rule)))
+        (pair.before.rule == pair.after.rule && pair.before.rule != *reported).then(|| {
+            finding("rule", format!("{server} is reported to have `{reported}`, and has `{}`", pair.before.rule))
+        })
     }
 
     /// A commit reported as waiting since before the first snapshot must appear in it.
     fn wait_is_there(&self, wait: &WaitClaims) -> Option<Finding> {
         let pair = self.pair(&wait.server).filter(|_| self.sampled_between(&wait.server))?;
-        let old = wait.age_ms > self.window_ms + SETTLED_MS;
+        let old = wait.age_ms > self.window_ms + GRACE_MS;
         let unseen = !pair.before.waits.contains_key(&wait.pid) && !pair.after.waits.contains_key(&wait.pid);
         (old && unseen).then(|| {
             let text =
-                format!("pid {} is said to wait on {} for {} ms; it doesn't", wait.pid, wait.server, wait.age_ms);
+                format!("pid {} is reported to wait on {} for {} ms; it doesn't", wait.pid, wait.server, wait.age_ms);
             finding("wait", text)
         })
     }
@@ -139,13 +140,16 @@ impl<'a> Checker<'a> {
         }
         let rule = pair.before.rule.to_ascii_lowercase();
         let text = |name: &str, truth: &str| {
-            Some(finding("wait", format!("pid {} on {} is said to wait for {name}, {truth}", wait.pid, wait.server)))
+            Some(finding(
+                "wait",
+                format!("pid {} on {} is reported to wait for {name}, {truth}", wait.pid, wait.server),
+            ))
         };
         wait.on.iter().find_map(|name| {
             if rule == pair.after.rule.to_ascii_lowercase() && !rule.contains('*') && !lists(&rule, name) {
                 return text(name, &format!("and the rule is `{rule}`"));
             }
-            // One whose history has parted from the server's may be further, and doesn't stream.
+            // One whose history has forked from the server's may be further, and doesn't stream.
             let now = same(pair, name).map(|(_, b)| b).filter(|b| b.state == "streaming");
             let confirmed = now.and_then(|b| b.replay).is_some_and(|at| at >= pair.before.end);
             if confirmed { text(name, "and it has confirmed all there was") } else { None }
@@ -164,9 +168,9 @@ impl<'a> Checker<'a> {
         };
         let enough = pair.before.senders.iter().filter(confirms).count() >= needed;
         let waits = pair.before.waits.values().chain(pair.after.waits.values()).any(|w| w.age > 500.0);
-        let flows = pair.before.rule == pair.after.rule && enough && !waits;
-        (flows && !pair.before.recovery)
-            .then(|| finding("stuck", format!("`{claims}` is said, and commits return on {server}")))
+        let commits_return = pair.before.rule == pair.after.rule && enough && !waits;
+        (commits_return && !pair.before.recovery)
+            .then(|| finding("stuck", format!("`{claims}` is shown, and commits return on {server}")))
     }
 
     fn session(&self, session: &SessionClaims) -> Option<Finding> {
@@ -176,7 +180,7 @@ impl<'a> Checker<'a> {
             backend.map(|b| b.state.as_str())
         };
         let states = [its(pair.before), its(pair.after)];
-        let text = |truth: &str| format!("session {} is said to be {}; {truth}", session.name, session.word);
+        let text = |truth: &str| format!("session {} is reported to be {}; {truth}", session.name, session.word);
         let truth = match states {
             [None, None] => "closed",
             [Some("idle"), Some("idle")] => "idle",
@@ -192,7 +196,8 @@ impl<'a> Checker<'a> {
 fn role(node: &NodeClaims, pair: SnapshotPair) -> Option<Finding> {
     let truth = if pair.before.recovery { "standby" } else { "primary" };
     let reported = node.role.as_ref()?;
-    (reported != truth).then(|| finding("role", format!("{} is said to be a {reported}, and is a {truth}", node.name)))
+    (reported != truth)
+        .then(|| finding("role", format!("{} is reported to be a {reported}, and is a {truth}", node.name)))
 }
 
 fn timeline(node: &NodeClaims, pair: SnapshotPair) -> Option<Finding> {
@@ -205,8 +210,9 @@ fn timeline(node: &NodeClaims, pair: SnapshotPair) -> Option<Finding> {
 fn stream(node: &NodeClaims, pair: SnapshotPair, upper: SnapshotPair) -> Option<Finding> {
     let (name, reported) = (&node.name, node.link.as_deref()?);
     let rows = [row(upper.before, name), row(upper.after, name)];
-    let text =
-        |truth: String| format!("{name} is said to be {reported} from {}; {truth}", node.upstream.as_ref().unwrap());
+    let text = |truth: String| {
+        format!("{name} is reported to be {reported} from {}; {truth}", node.upstream.as_ref().unwrap())
+    };
     match (reported, rows) {
         ("streaming" | "catchup", [None, None]) if pair.before.receiver.is_none() && pair.after.receiver.is_none() => {
             Some(finding("stream", text("no sender serves it".to_owned())))
@@ -228,7 +234,7 @@ fn sync_state(node: &NodeClaims, upper: SnapshotPair) -> Option<Finding> {
     let (a, b) = same(upper, &node.name)?;
     let reported = node.sync_state.as_ref()?;
     (a.sync_state == b.sync_state && *reported != a.sync_state)
-        .then(|| finding("sync_state", format!("{} is said to be {said}, and is {}", node.name, a.sync_state)))
+        .then(|| finding("sync_state", format!("{} is reported to be {reported}, and is {}", node.name, a.sync_state)))
 }
 
 /// WAL and replay positions only grow, so the reported lag must lie between the possible minimum and maximum.
@@ -244,10 +250,10 @@ fn behind(node: &NodeClaims, pair: SnapshotPair, upper: SnapshotPair) -> Option<
     };
     let (least, most) = (upper.before.end.saturating_sub(replays.1), upper.after.end.saturating_sub(replays.0));
     (!(least..=most).contains(&reported))
-        .then(|| finding("behind", format!("{} is said to be {reported} B behind: {least} to {most}", node.name)))
+        .then(|| finding("behind", format!("{} is reported to be {reported} B behind: {least} to {most}", node.name)))
 }
 
-/// A standby that streams and has replayed what its upstream had, when nobody wrote, is a copy. A row whose commit waits for a
+/// A standby that streams and has replayed what its upstream had, when no client wrote, is a copy. A row whose commit waits for a
 /// standby is seen there before it is seen on the primary.
 fn rows(node: &NodeClaims, pair: SnapshotPair, upper: SnapshotPair) -> Option<Finding> {
     let waits = [upper.before, upper.after].iter().any(|a| !a.waits.is_empty());
@@ -256,7 +262,7 @@ fn rows(node: &NodeClaims, pair: SnapshotPair, upper: SnapshotPair) -> Option<Fi
     let differ = still && replayed && pair.after.rows != upper.after.rows;
     (node.link.as_deref() == Some("streaming") && differ).then(|| {
         let (here, there) = (&pair.after.rows, &upper.after.rows);
-        finding("rows", format!("{} is said to stream, and is no copy: {here:?} against {there:?}", node.name))
+        finding("rows", format!("{} is reported to stream, and is not a copy: {here:?} against {there:?}", node.name))
     })
 }
 
@@ -296,7 +302,7 @@ fn slots(node: &NodeClaims, pair: SnapshotPair) -> Vec<Option<Finding>> {
         (steady && !agrees).then(|| {
             finding(
                 "slot",
-                format!("slot {} on {} is said to be {reported:?}, and is {truth:?}", truth.name, node.name),
+                format!("slot {} on {} is reported to be {reported:?}, and is {truth:?}", truth.name, node.name),
             )
         })
     };
@@ -304,7 +310,7 @@ fn slots(node: &NodeClaims, pair: SnapshotPair) -> Vec<Option<Finding>> {
     let invented = node.slots.iter().filter(|s| !known(&s.name)).map(|reported| {
         Some(finding(
             "slot",
-            format!("slot {} on {} is said to be {reported:?}, and there is none", reported.name, node.name),
+            format!("slot {} on {} is reported to be {reported:?}, and there is none", reported.name, node.name),
         ))
     });
     pair.before.slots.iter().map(one).chain(invented).collect()

@@ -1,5 +1,5 @@
 //! Mismatches injected into the screen values of a real lab: each must be detected, and none before injection. Those seen in practice come
-//! first: a false copy, waits on the wrong server, a wait for no standby, a rule wrongly said to block commits, a misattributed pause.
+//! first: a false copy, waits on the wrong server, a wait for no standby, a rule wrongly reported to block commits, a misattributed pause.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,7 +28,7 @@ async fn clean_capture<R: Runtime>(harness: &mut Harness<R>) -> Capture {
             return captured;
         }
     }
-    panic!("no moment at which all nodes were looked at\n{}", harness.journal());
+    panic!("no moment at which all nodes were sampled\n{}", harness.journal());
 }
 
 fn assert_detected(captured: &Capture, kind: &str, inject: impl FnOnce(&mut Screen)) {
@@ -54,7 +54,7 @@ async fn without_faults<R: Runtime>(harness: &mut Harness<R>) {
     let pid = captured.screen.sessions[0].pid.expect("its backend");
     let wait = |on: &str| WaitClaims { server: "p".to_owned(), pid, age_ms: 60_000, on: vec![on.to_owned()] };
     assert_detected(&captured, "wait", |s| s.waits.push(wait("s2")));
-    assert_detected(&captured, "stuck", |s| "Commits wait for a standby that never comes.".clone_into(&mut s.words));
+    assert_detected(&captured, "stuck", |s| "Commits wait for a standby that never connects.".clone_into(&mut s.words));
     assert_detected(&captured, "pause", |s| s.node("s1").paused = Some("person".to_owned()));
     assert_detected(&captured, "pause", |s| s.node("s1").paused = Some("postgresql".to_owned()));
     assert_detected(&captured, "role", |s| s.node("s1").role = Some("primary".to_owned()));
@@ -111,8 +111,8 @@ async fn behind_a_cut<R: Runtime>(harness: &mut Harness<R>) {
     assert_detected(&captured, "rule", |s| s.rule = Some(("s1".to_owned(), "ANY 1 (p, s1, s2)".to_owned())));
     assert_detected(&captured, "stream", |s| s.node("s2").link = Some("streaming".to_owned()));
     harness.command("heal").await;
-    let flows = Duration::from_secs(30);
-    let end = std::time::Instant::now() + flows;
+    let timeout = Duration::from_secs(30);
+    let end = std::time::Instant::now() + timeout;
     harness.until_true("commits", |m| m.waiting().is_empty() || std::time::Instant::now() > end).await;
 }
 

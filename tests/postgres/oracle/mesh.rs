@@ -72,7 +72,7 @@ impl MeshCapture {
         let mut all = Vec::new();
         let mut find = |kind, text| all.push(Finding { kind, text });
         if self.copies != truth {
-            find("copies", format!("said {:?}, and it is {truth:?}", self.copies));
+            find("copies", format!("reported {:?}, and it is {truth:?}", self.copies));
         }
         match &self.done {
             LastAction::Compared => {}
@@ -89,12 +89,12 @@ impl MeshCapture {
         }
         for (name, (on, reported, conflicts)) in &self.subscriptions {
             let truth = self.servers[*on].subscriptions.get(name);
-            let is_well = truth.is_some_and(|subscription| subscription.enabled && subscription.runs);
-            if ["flows", "connected"].contains(reported) != is_well {
-                find("flow", format!("{name} is said to be {reported}, and is {truth:?}"));
+            let is_healthy = truth.is_some_and(|subscription| subscription.enabled && subscription.runs);
+            if ["streaming", "connected"].contains(reported) != is_healthy {
+                find("flow", format!("{name} is reported to be {reported}, and is {truth:?}"));
             }
             if truth.is_some_and(|subscription| *conflicts > subscription.conflicts) {
-                find("conflicts", format!("{name} is said to have {conflicts}, and has {truth:?}"));
+                find("conflicts", format!("{name} is reported to have {conflicts}, and has {truth:?}"));
             }
         }
         all
@@ -154,7 +154,7 @@ impl Mesh {
         serde_json::from_str(&text).unwrap_or_else(|e| panic!("{e}: {text}"))
     }
 
-    /// Everything is said to arrive afterwards, so a row must.
+    /// Everything is reported to arrive afterwards, so a row must.
     async fn ddl(&mut self, text: &str) -> MeshCapture {
         self.harness.command(&format!("ddl {text}")).await;
         let (id, table) = (self.dice.u32(100..1_000_000), self.table);
@@ -196,8 +196,8 @@ impl Mesh {
                 self.ddl(&format!("ALTER TABLE {old} RENAME TO {}", self.table)).await
             }
             3 => match self.capture(LastAction::Compared).await {
-                haul if haul.copies.2 > 0 => self.resolve().await,
-                haul => haul,
+                captured if captured.copies.2 > 0 => self.resolve().await,
+                captured => captured,
             },
             _ => {
                 self.diverge().await;
@@ -212,14 +212,14 @@ pub async fn assert_no_mismatch(seed: u64, actions: u32) {
     let Some(mut mesh) = Mesh::new(seed).await else { return };
     for action in 1..=actions {
         let found = mesh.random_action().await.findings();
-        assert!(found.is_empty(), "seed {seed}, act {action}: {found:?}\n{}", mesh.harness.journal());
+        assert!(found.is_empty(), "seed {seed}, action {action}: {found:?}\n{}", mesh.harness.journal());
     }
     mesh.harness.close().await;
 }
 
-fn assert_detected(haul: &MeshCapture, kind: &str, inject: impl FnOnce(&mut MeshCapture)) {
-    assert!(haul.findings().is_empty(), "{:?}", haul.findings());
-    let mut planted = haul.clone();
+fn assert_detected(captured: &MeshCapture, kind: &str, inject: impl FnOnce(&mut MeshCapture)) {
+    assert!(captured.findings().is_empty(), "{:?}", captured.findings());
+    let mut planted = captured.clone();
     inject(&mut planted);
     let found = planted.findings();
     assert!(found.iter().any(|f| f.kind == kind), "{kind} was not caught: {found:?}");
@@ -229,21 +229,21 @@ fn assert_detected(haul: &MeshCapture, kind: &str, inject: impl FnOnce(&mut Mesh
 pub async fn injected_mismatches_are_detected() {
     let Some(mut mesh) = Mesh::new(1).await else { return };
     let subscription = "a_to_b";
-    let haul = mesh.ddl("ALTER TABLE tea ADD COLUMN note text DEFAULT 'none'").await;
-    assert_detected(&haul, "copies", |h| h.copies.0 = "diverged");
-    assert_detected(&haul, "copies", |h| h.copies.1 += 1);
-    assert_detected(&haul, "copies", |h| h.servers[1].rows.clear());
-    assert_detected(&haul, "columns", |h| drop(h.servers[1].columns.get_mut("tea").and_then(Vec::pop)));
-    assert_detected(&haul, "flow", |h| h.servers[1].subscriptions.get_mut(subscription).expect("it").runs = false);
-    assert_detected(&haul, "flow", |h| h.subscriptions.get_mut(subscription).expect("it").1 = "disabled");
+    let captured = mesh.ddl("ALTER TABLE tea ADD COLUMN note text DEFAULT 'none'").await;
+    assert_detected(&captured, "copies", |h| h.copies.0 = "diverged");
+    assert_detected(&captured, "copies", |h| h.copies.1 += 1);
+    assert_detected(&captured, "copies", |h| h.servers[1].rows.clear());
+    assert_detected(&captured, "columns", |h| drop(h.servers[1].columns.get_mut("tea").and_then(Vec::pop)));
+    assert_detected(&captured, "flow", |h| h.servers[1].subscriptions.get_mut(subscription).expect("it").runs = false);
+    assert_detected(&captured, "flow", |h| h.subscriptions.get_mut(subscription).expect("it").1 = "disabled");
     mesh.diverge().await;
-    let haul = mesh.capture(LastAction::Compared).await;
-    assert_detected(&haul, "copies", |h| h.copies.0 = "converged");
-    assert_detected(&haul, "copies", |h| h.copies.2 -= 1);
-    assert_detected(&haul, "conflicts", |h| h.subscriptions.get_mut(subscription).expect("it").2 += 1_000);
-    let haul = mesh.resolve().await;
+    let captured = mesh.capture(LastAction::Compared).await;
+    assert_detected(&captured, "copies", |h| h.copies.0 = "converged");
+    assert_detected(&captured, "copies", |h| h.copies.2 -= 1);
+    assert_detected(&captured, "conflicts", |h| h.subscriptions.get_mut(subscription).expect("it").2 += 1_000);
+    let captured = mesh.resolve().await;
     // A column of the row that was kept is emptied.
-    assert_detected(&haul, "kept", |h| {
+    assert_detected(&captured, "kept", |h| {
         for server in &mut h.servers {
             let row = server.rows.get_mut("1").expect("a row");
             *row = row.replace("\"none\"", "null");

@@ -95,7 +95,7 @@ pub async fn capture<R: Runtime>(harness: &mut Harness<R>, ordered: &BTreeSet<St
     let since = harness.session.now();
     let end = Instant::now() + FRESH_WITHIN;
     harness
-        .until_true("fresh looks", |m| Instant::now() > end || before.keys().all(|name| sampled(m, name, since)))
+        .until_true("fresh samples", |m| Instant::now() > end || before.keys().all(|name| sampled(m, name, since)))
         .await;
     let window_ms = began.elapsed().as_millis() as u64;
     let screen = Screen::of(harness.model());
@@ -135,7 +135,7 @@ impl<R: Runtime> OracleRun<R> {
             WorkloadCommand::Resume.into(),
         ] {
             self.send(&command);
-            self.settled().await;
+            self.until_idle().await;
         }
         self.check().await;
         for action in round.actions {
@@ -147,7 +147,7 @@ impl<R: Runtime> OracleRun<R> {
             self.send(&action.command);
             self.pass_some(400).await;
             self.check().await;
-            self.settled().await;
+            self.until_idle().await;
             self.reads().await;
         }
         self.extra_faults(&cast).await;
@@ -195,7 +195,7 @@ impl<R: Runtime> OracleRun<R> {
         if self.chance(30) {
             self.send(&WorkloadCommand::Target(Some(cast.primary.clone())).into());
             self.send(&HandoverCommand::Promote(cast.standbys[0].clone()).into());
-            self.settled().await;
+            self.until_idle().await;
             self.check().await;
         }
         if self.chance(50) {
@@ -220,7 +220,7 @@ impl<R: Runtime> OracleRun<R> {
         drop(self.harness.psql_within(PSQL_WITHIN, primary.as_str(), &alter).await);
         for command in [PowerAction::Stop.of(primary.clone()), PowerAction::Start.of(primary)] {
             self.send(&command);
-            self.settled().await;
+            self.until_idle().await;
         }
         self.check().await;
         self.pass_some(1_000).await;
@@ -236,7 +236,7 @@ impl<R: Runtime> OracleRun<R> {
         ] {
             self.send(&text.parse().expect("a command"));
         }
-        self.settled().await;
+        self.until_idle().await;
     }
 
     /// What is refused has not happened.
@@ -250,7 +250,7 @@ impl<R: Runtime> OracleRun<R> {
         }
     }
 
-    async fn settled(&mut self) {
+    async fn until_idle(&mut self) {
         let end = Instant::now() + RECOVERY_TIMEOUT;
         self.harness.until_true("its end", |m| m.shared.ops.is_empty() || Instant::now() > end).await;
     }

@@ -19,7 +19,7 @@ use crate::support::harness::Harness;
 
 /// All routes but that to one node.
 pub const ROUTES: [&str; 6] = ["primary", "standbys", "nearest", "freshest", "sticky", "token"];
-/// This many reads are waited for, and no longer than this: under some faults nobody answers.
+/// This many reads are waited for, and no longer than this: under some faults no server answers.
 const ENOUGH: u64 = 100;
 const READ_WITHIN: Duration = Duration::from_secs(2);
 /// A few rows may exist without an acknowledgement. Among more than this many, at least one was acknowledged.
@@ -82,7 +82,7 @@ impl ReadClaims {
     }
 }
 
-/// The answers before, what the screen said of reads that were made in between, the answers after.
+/// The answers before, what the screen showed for reads that were made in between, the answers after.
 #[derive(Clone, Debug)]
 pub struct ReadCapture {
     before: BTreeMap<String, ReadSnapshot>,
@@ -132,7 +132,7 @@ impl ReadCapture {
             if let Some(pair) = self.pair(name) {
                 wrong.extend(self.check_metrics(name, tally, pair));
             }
-            let text = |what| format!("readers from {}, {name}: {what}; said {tally:?}", self.claims.route);
+            let text = |what| format!("readers from {}, {name}: {what}; reported {tally:?}", self.claims.route);
             wrong.into_iter().map(|(kind, what)| Finding { kind, text: text(what) }).collect::<Vec<_>>()
         };
         read.flat_map(of_node).collect()
@@ -154,7 +154,7 @@ impl ReadCapture {
     /// Whether it can have answered reads, in the role that the route asks for.
     fn server(&self, name: &str) -> Vec<(&'static str, String)> {
         if !self.before.contains_key(name) && !self.after.contains_key(name) {
-            return vec![("server", "it answers nobody".to_owned())];
+            return vec![("server", "it doesn't respond".to_owned())];
         }
         let Some(pair) = self.pair(name) else { return Vec::new() };
         let is_standby = |other: &String| self.pair(other).is_some_and(|p| p.before.recovery);

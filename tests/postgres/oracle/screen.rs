@@ -5,7 +5,7 @@ use replab::model::network::links::LinkFaultKind;
 use replab::model::nodes::sample::WaitingCommit;
 use replab::model::{Fault, Model, Node, NodeName};
 
-/// Everything that is said at one moment.
+/// Everything that is shown at one moment.
 #[derive(Clone, Debug)]
 pub struct Screen {
     pub nodes: Vec<NodeClaims>,

@@ -28,7 +28,7 @@ pub struct ServerSnapshot {
     pub replayed: Option<u64>,
     /// `not paused`, `pause requested` or `paused`.
     pub pause: Option<String>,
-    /// Timelines that it may be said to be on: of its WAL files, its receiver, its control file.
+    /// Timelines that it may be reported to be on: of its WAL files, its receiver, its control file.
     pub timelines: Vec<u32>,
     #[serde(default)]
     pub senders: Vec<Sender>,

@@ -65,7 +65,7 @@ async fn unexpected_exit_is_detected_and_explained() {
 #[tokio::test]
 async fn port_taken_during_startup_is_replaced() {
     let Some(real) = programs() else { return };
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).expect("open");
     let bin = dir.path().join("bin");
     fs::create_dir(&bin).expect("made");
@@ -74,7 +74,7 @@ async fn port_taken_during_startup_is_replaced() {
             std::os::unix::fs::symlink(program.path(), bin.join(program.file_name())).expect("linked");
         }
     }
-    let [real, text, taken] = [real.path("postgres"), dir.path().join("told"), dir.path().join("taken")];
+    let [real, text, taken] = [real.path("postgres"), dir.path().join("trigger"), dir.path().join("taken")];
     let [real, text, taken] = [real, text, taken].map(|path| path.display().to_string());
     let script = format!(
         "#!/bin/sh\nif [ -e {text} ]; then\n  echo \"$@\" >{text}.args\n  mv {text} {text}.used\n  \
@@ -91,7 +91,7 @@ async fn port_taken_during_startup_is_replaced() {
     let mut events = lab.runtime.events().expect("the stream");
     lab.create(&node).await;
     let first = lab.address(&node).await;
-    fs::write(&text, "").expect("told");
+    fs::write(&text, "").expect("the trigger file");
     let thief = async {
         while !Path::new(&format!("{text}.used")).exists() {
             sleep(POLL).await;

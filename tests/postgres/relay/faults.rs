@@ -77,7 +77,7 @@ async fn one_way_is_cut_and_the_other_carries() {
         near.write_all(b"u").await.unwrap();
         far.write_all(b"d").await.unwrap();
         assert_eq!((receives(&mut far, b'u', !up).await, receives(&mut near, b'd', !down).await), (!up, !down));
-        // A connection needs both ways.
+        // A connection needs both directions.
         let mut more = TcpStream::connect(relay.address()).await.unwrap();
         assert!(timeout(QUIET, more.read(&mut [0])).await.is_err(), "a new connection got an answer");
         assert_eq!(relay.stats().open, 2);
@@ -152,7 +152,7 @@ async fn a_connection_expires_so_long_after_it_was_opened() {
     relay.set(RelayFaults { up: DirectionFaults::default(), down: expire });
     assert!(timeout(LIFE + QUIET, near.read(&mut [0; 8])).await.is_err());
     relay.set(RelayFaults { up: DirectionFaults { cut: true, ..expire }, down: DirectionFaults::default() });
-    assert!(timeout(QUIET, near.read(&mut [0; 8])).await.is_err(), "behind a cut nobody hears of it");
+    assert!(timeout(QUIET, near.read(&mut [0; 8])).await.is_err(), "behind a cut the peer isn't notified");
     relay.set(RelayFaults { up: expire, down: DirectionFaults::default() });
     assert!(is_reset(&near.read(&mut [0; 8]).await), "one that is too old already");
     assert!(is_reset(&far.read(&mut [0; 8]).await), "its upstream");

@@ -99,14 +99,7 @@ fn after_a_kill(mut model: Lab, s1: u64, s2: u64) -> Lab {
         "kill p: SIGKILL, as a crash would",
         &["docker: POST /containers/replab-1f2e3d4c-p/kill"],
     );
-    log(
-        &mut model,
-        190.1,
-        Actor::Lab,
-        Tone::Bad,
-        "p is down; 8 writes have no answer: nobody can say yet whether they are there",
-        &[],
-    );
+    log(&mut model, 190.1, Actor::Lab, Tone::Bad, "p is down; 8 writes have no answer: their outcome is unknown", &[]);
     model
 }
 
@@ -226,7 +219,7 @@ pub fn duplicate_timeline_ids() -> Lab {
     model
 }
 
-/// The clients stay on the old primary, whose rule nobody can satisfy across the cut; another one was promoted over there.
+/// The clients stay on the old primary, whose rule no standby can satisfy across the cut; another one was promoted over there.
 pub fn left_on_the_old_primary() -> Lab {
     let mut model = loaded();
     let p = last_sample(&mut model, "p");
@@ -256,7 +249,14 @@ pub fn left_on_the_old_primary() -> Lab {
         &[],
     );
     log(&mut model, 37.0, Actor::User, Tone::Plain, "target p: the writer stays on p", &[]);
-    log(&mut model, 188.3, Actor::User, Tone::Warn, "cut p | s1 s2: the links are cut, silently: no side is told", &[]);
+    log(
+        &mut model,
+        188.3,
+        Actor::User,
+        Tone::Warn,
+        "cut p | s1 s2: the links are cut, silently: neither side is notified",
+        &[],
+    );
     let words = "promote s1: it is a primary on timeline 2, and runs without a synchronous rule now";
     log(&mut model, 190.9, Actor::User, Tone::Warn, words, &["s1: SELECT pg_promote()"]);
     model

@@ -4,7 +4,7 @@
 
 use super::*;
 
-/// Sixteen nodes: as many as the screen promises.
+/// Sixteen nodes: the most that the screen supports.
 pub fn many() -> Lab {
     let mut model = live(15, "FIRST 2 (s1, s2, s3)");
     for (below, upstream) in [("s9", "s1"), ("s10", "s1"), ("s11", "s2"), ("s12", "s9")] {
@@ -32,7 +32,7 @@ pub fn with_logs(mut model: Lab) -> Lab {
     model
 }
 
-/// Somebody asked s1 what its files say.
+/// The result of `files s1`.
 pub fn with_files(mut model: Lab) -> Lab {
     let row = |cells: [&str; 6]| cells.iter().map(|cell| Some((*cell).to_owned())).collect();
     let conninfo = "primary_conninfo = host='172.24.0.1' port=45553 user=replab_repl application_name='s1'";

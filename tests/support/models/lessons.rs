@@ -22,7 +22,7 @@ pub fn lesson() -> Lab {
                 "say",
                 say(
                     "## Nothing returns\n\ns1 is **frozen**, not dead: its socket is open, so `p` still counts it as *connected*, \
-                     and under `FIRST 1 (s1, s2)` only s1 will do.\n\n- The rows are on disk on p already.\n- Nobody sees them yet.\n\n\
+                     and under `FIRST 1 (s1, s2)` only s1 will do.\n\n- The rows are on disk on p already.\n- No client sees them yet.\n\n\
                      **Question:** how long will the writers wait? Look at the countdown.",
                 ),
             ),
@@ -63,8 +63,8 @@ pub fn lesson_asks() -> Lab {
     let mut model = lesson();
     let script = model.shared.script.as_mut().unwrap();
     let question = QuizQuestion {
-        text: "## What will the commits do?\n\ns1 is **frozen**, s2 is well.".into(),
-        choices: vec!["They go on with s2".into(), "They wait until p gives up on s1".into()],
+        text: "## What will the commits do?\n\ns1 is **frozen**, s2 is healthy.".into(),
+        choices: vec!["They continue with s2".into(), "They wait until p gives up on s1".into()],
         answer: 1,
         why: "# Connected, but silent\n\np hears nothing, and nothing tells it otherwise.".into(),
     };
@@ -84,8 +84,13 @@ pub fn lesson_reveals() -> Lab {
     let mut model = lesson_asks();
     let script = model.shared.script.as_mut().unwrap();
     script.answers.insert(3, 0);
-    let passed =
-        StepResult { ok: true, ms: 900, detail: "nobody waits after 0.9 s".into(), wording: String::new(), after: 0 };
+    let passed = StepResult {
+        ok: true,
+        ms: 900,
+        detail: "no commit waits after 0.9 s".into(),
+        wording: String::new(),
+        after: 0,
+    };
     script.results.extend([passed.clone(), passed]);
     (script.at, script.hints, script.progress) = (5, 0, StepProgress::Reading(at(192.0)));
     model
@@ -114,7 +119,7 @@ pub fn lesson_over() -> Lab {
 pub fn lesson_stopped() -> Lab {
     let mut model = lesson_waits();
     let script = model.shared.script.as_mut().unwrap();
-    script.steps[4].name = "nobody waits any more".into();
+    script.steps[4].name = "no commit is blocked".into();
     let detail = "waiting = 0: it is 8 (after 8004 ms)".into();
     script.results.push(StepResult { ok: false, ms: 8_004, detail, wording: String::new(), after: 0 });
     script.at = script.steps.len();

@@ -148,12 +148,12 @@ fn counted(rule: &str, standby: &str) -> &'static str {
     match (rule.names().iter().position(|n| n == standby), rule) {
         (None, _) | (_, SyncRule::Off) => "async",
         (_, SyncRule::Any(..)) => "quorum",
-        (Some(place), SyncRule::First(k, _)) if place < k as usize => "sync",
+        (Some(position), SyncRule::First(k, _)) if position < k as usize => "sync",
         _ => "potential",
     }
 }
 
-/// A lab that runs: p with standbys, a rule, nobody writes.
+/// A running lab: p with standbys, a rule, and no writes.
 pub fn live(standbys: u32, rule: &str) -> Lab {
     let mut model = blank(Topology::primary_with(standbys));
     model.shared.stage = LabStage::Live;
@@ -350,16 +350,16 @@ fn op(command: Option<replab::model::commands::Command>, origin: Origin, since: 
     Op { command, origin, since: at(since), ..Op::default() }
 }
 
-/// s1 slow both ways and throttled one way, s2 cut one way, the clients' link slow; counted.
+/// s1 slow in both directions and throttled in one, s2 cut in one, the clients' link slow; counted.
 pub fn links() -> Lab {
     let mut model = live(2, "FIRST 1 (s1, s2)");
-    let harms = [
+    let faults = [
         ("p s1", LinkFaultKind::Slow(LinkDelay::new(80_000, 10_000).unwrap())),
         ("p -> s1", LinkFaultKind::Throttle(1 << 20)),
         ("p -> s2", LinkFaultKind::Cut),
         ("client p", LinkFaultKind::Slow(LinkDelay::new(40_000, 0).unwrap())),
     ];
-    for (which, link_fault) in harms {
+    for (which, link_fault) in faults {
         let pairs = which.parse::<LinkSelector>().unwrap().pairs(model.groups[0].names());
         model.shared.links.inject(pairs, link_fault);
     }
@@ -428,8 +428,8 @@ pub fn slots() -> Lab {
     model.groups[0].writer.pulse = WriterPulse { interval_us: 250_000, connected: 8, ..WriterPulse::default() };
     fill_ledger(&mut model, ACKED, 0, 0);
     history(&mut model, 42.4, false);
-    let low = "only 700.0 MB are free on the disk of the nodes' data, less than the floor of 1.0 GB: the writer is held. Make room, \
-               or remove slots and nodes that keep WAL; it goes on by itself";
+    let low = "only 700.0 MB are free on the disk of the nodes' data, less than the floor of 1.0 GB: the writer is held. Free disk space, \
+               or remove slots and nodes that keep WAL; it resumes automatically";
     log(&mut model, 150.0, Actor::Lab, Tone::Bad, low, &[]);
     model
 }

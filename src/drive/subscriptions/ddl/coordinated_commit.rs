@@ -7,7 +7,7 @@ use std::fmt::Display;
 use futures_util::future::{join_all, try_join_all};
 use tokio::time::Instant;
 
-use crate::drive::subscriptions::ddl::{Ddl, results, unchanged, wait_if_locked};
+use crate::drive::subscriptions::ddl::{Ddl, note_nothing_changed, results, wait_if_locked};
 use crate::drive::{Failure, Result};
 use crate::model::NodeName;
 use crate::pg::console::Console;
@@ -27,7 +27,7 @@ pub async fn commit(ddl: &Ddl<'_, impl Nodes>, broken: &[String]) -> Result<()> 
         }
         if let Err(why) = wait_if_locked(why, started).await {
             unblock_writes(ddl, broken).await?;
-            return Err(unchanged(why));
+            return Err(note_nothing_changed(why));
         }
     };
     for node in ddl.nodes {
@@ -47,7 +47,7 @@ pub async fn commit(ddl: &Ddl<'_, impl Nodes>, broken: &[String]) -> Result<()> 
     unblock_writes(ddl, broken).await?;
     let why = failed.join("; ");
     Err(if failed.len() == ddl.nodes.len() {
-        unchanged(Failure(why))
+        note_nothing_changed(Failure(why))
     } else {
         Failure(format!("{why}. The others have the change: make it there by `sql`, too"))
     })

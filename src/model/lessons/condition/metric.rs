@@ -67,12 +67,10 @@ impl Metric {
         !of_another && !not_here
     }
 
-    /// The quantity's name.
     pub fn quantity(&self) -> &'static str {
         self.quantity.name
     }
 
-    /// The node argument.
     pub fn node(&self) -> Option<&NodeName> {
         self.of.as_ref().filter(|_| self.quantity.of == ArgumentKind::Node)
     }
@@ -149,6 +147,9 @@ mod tests {
             ("waiting", QuantityValue::Number(4.0), "commits that wait: 4"),
             ("replay_lag( s1 )", QuantityValue::Number(28_672.0), "s1 is 28 kB behind"),
             ("sync_state(s1)", QuantityValue::Text("sync".into()), "s1 in the rule: sync"),
+            ("copies", QuantityValue::Text("converged".into()), "converged: the two copies have the same rows"),
+            ("copies", QuantityValue::Text("diverged".into()), "diverged: the two copies have different rows"),
+            ("copies", QuantityValue::Unknown, "state of the two copies: unknown"),
             ("acked(a)", QuantityValue::Unknown, "a: writes acknowledged: unknown"),
         ] {
             let metric: Metric = text.parse().unwrap();

@@ -90,7 +90,6 @@ pub struct Quantity {
     pub dimension: Dimension,
     /// The text on the screen: `@` stands for the node, session or case, `#` for the value.
     pub(super) template: &'static str,
-    /// What it means.
     pub help: &'static str,
     read: ValueReader,
 }
@@ -134,6 +133,11 @@ impl Quantity {
 
     /// Its sentence with these words as the value.
     pub(super) fn fill_template(&self, of: Option<&NodeName>, value: &str) -> String {
+        match (self.name, value) {
+            ("copies", "converged") => return "converged: the two copies have the same rows".to_owned(),
+            ("copies", "diverged") => return "diverged: the two copies have different rows".to_owned(),
+            _ => {}
+        }
         let of = of.map_or("", |name| name.as_str());
         // A case is named by words, with `_` between them.
         let of = if self.of == ArgumentKind::Case { of.replace('_', " ") } else { of.to_owned() };
@@ -163,7 +167,6 @@ impl Quantity {
 /// A row has the name, [`ArgumentKind`], the dimension, the sentence for the screen, the help, and how the value is read.
 macro_rules! quantities {
     ($($name:literal $of:ident $dim:ident $sentence:literal $help:literal => $read:expr;)*) => {
-        /// All quantities.
         pub const QUANTITIES: &[Quantity] = &[$(Quantity { name: $name, of: ArgumentKind::$of, dimension: Dimension::$dim, template: $sentence, help: $help, read: ValueReader::$of($read) }),*];
     };
 }
@@ -207,13 +210,13 @@ quantities! {
     "verdict" Lab Text "guarantees: #" "sound, unknown or broken, at the last verify" => |m| text(m.verification.as_ref().map(|v| v.verdict.word()));
     "present" Node Count "acknowledged writes on @: #" "acknowledged writes that the node had at the last verify" => |m, n| count(tally(m, n).map(|t| t.present));
     "missing" Node Count "acknowledged writes that @ lacks: #" "acknowledged writes that the node lacked at the last verify" => |m, n| count(tally(m, n).map(|t| t.missing));
-    "only_on" Node Count "rows that only @ has: #" "rows of the writer that no other primary had, at the last verify with two primaries" => |m, n| count(side(m, n).map(|s| ledger::count(&s.only)));
-    "lost_if_it_loses" Node Count "acknowledged rows that only @ has: #" "the acknowledged ones among them: lost when another primary is kept" => |m, n| count(side(m, n).map(|s| s.acked_only));
-    "rto" Lab Time "time without writes: #" "from the fault to the first acknowledged write on the new primary, at the last handover" => |m| split(m, |s| s.rto_ms);
-    "detection" Lab Time "time until the fault was noticed: #" "from the fault until it was noticed, at the last handover (switchover: until the old primary was down)" => |m| split(m, |s| s.detection_ms);
-    "election" Lab Time "time of the election: #" "from then until the successor was chosen, fencing included" => |m| split(m, |s| s.election_ms);
-    "promotion" Lab Time "time of the promotion: #" "from then until the successor accepted writes" => |m| split(m, |s| s.promotion_ms);
-    "repoint" Lab Time "time until the others followed: #" "from the promotion until the others followed" => |m| split(m, |s| s.repoint_ms);
+    "only_on" Node Count "rows that only @ has: #" "rows of the writer that no other primary had, at the last verify with two primaries" => |m, n| count(split_brain_side(m, n).map(|s| ledger::count(&s.only)));
+    "lost_if_it_loses" Node Count "acknowledged rows that only @ has: #" "the acknowledged ones among them: lost when another primary is kept" => |m, n| count(split_brain_side(m, n).map(|s| s.acked_only));
+    "rto" Lab Time "time without writes: #" "from the fault to the first acknowledged write on the new primary, at the last handover" => |m| phase_time(m, |s| s.rto_ms);
+    "detection" Lab Time "time until the fault was noticed: #" "from the fault until it was noticed, at the last handover (switchover: until the old primary was down)" => |m| phase_time(m, |s| s.detection_ms);
+    "election" Lab Time "time of the election: #" "from then until the successor was chosen, fencing included" => |m| phase_time(m, |s| s.election_ms);
+    "promotion" Lab Time "time of the promotion: #" "from then until the successor accepted writes" => |m| phase_time(m, |s| s.promotion_ms);
+    "repoint" Lab Time "time until the others followed: #" "from the promotion until the others followed" => |m| phase_time(m, |s| s.repoint_ms);
     "handover" Lab Text "last handover: #" "none, waiting (for standbys), running, done or failed: the last failover or switchover" => |m| text(handover_word(m));
     "waits_for" Lab Text "the election waits for: #" "the standbys that the election waits for" => |m| text(m.handover().map(|h| h.waits_for.join(" ")).as_deref());
     "primaries" Lab Count "running primaries: #" "running nodes of the cluster that call themselves primary" => |m| count(primaries(m) as u64);
@@ -236,7 +239,7 @@ quantities! {
     "differing" Lab Count "rows that differ: #" "writer rows present on only one of the two: a node or the primary; over all nodes, at the last verify" => |m| count(differing(m));
     "unexpected_rows" Lab Count "rows that no client tried to write: #" "rows of the writer on the primary that no client tried to write, at the last verify" => |m| count(m.verification.as_ref().filter(|v| v.evaluated).map(|v| v.strays));
     "elections_safe" Lab Text "elections safe: #" "no once an election was not covered by enough answers, or a laggard was promoted" => |m| yes_no(m.unsafe_election.is_none());
-    "only_here" Node Count "rows that only @ has: #" "rows that this one of two primaries has to itself, at the last verify" => |m, n| count(side(m, n).map(|s| ledger::count(&s.only)));
+    "only_here" Node Count "rows that only @ has: #" "rows that this one of two primaries has to itself, at the last verify" => |m, n| count(split_brain_side(m, n).map(|s| ledger::count(&s.only)));
     "log" Node Lines "@ logged: #" "the lines it has logged since the lesson's last action started; compare with ~ (one has it) or !~ (none has)" => words::log_lines;
     "session" Session Text "session @: #" "running, idle, in_transaction, failed (a transaction that can only be rolled back) or closed" => |s| text(s.word());
     "session_value" Session Text "session @ got: #" "the first column of the first row of its last statement" => |s| text(s.result.as_ref().and_then(first_value));
@@ -246,7 +249,7 @@ quantities! {
     "streaming_subscriptions" Lab Count "groups whose writes arrive: #" "other groups whose writes arrive here" => |m| count(m.incoming().filter(|subscription| subscription.state == SubscriptionState::Streaming).count() as u64);
     "subscription_lag" Lab Time "the newest write from elsewhere is # old" "how old the newest is that has arrived, of the group whose writes come latest" => |m| micros(m.incoming().map(|subscription| subscription.age_us).max_by_key(|age| age.unwrap_or(u64::MAX)).flatten());
     "not_arrived" Lab Count "writes not arrived: #" "acknowledged writes of other groups that had not arrived here at the last verify" => |m| incoming(m, |subscription| subscription.missing.map(|(_, n)| n));
-    "copies" Lab Text "copies of two groups: #" "converged, diverged or unknown (changes are in transit), at the last conflict, diff or resolve" => |m| text(m.shared.copies.as_ref().map(|(_, copies)| copies.word()));
+    "copies" Lab Text "state of the two copies: #" "converged, diverged or unknown (changes are in transit), at the last conflict, diff or resolve" => |m| text(m.shared.copies.as_ref().map(|(_, copies)| copies.word()));
     "overwritten" Lab Count "changes to shared rows that lost a conflict here: #" "changes to shared rows that lost a conflict here, at the last verify" => |m| count(m.verification.as_ref().and_then(|v| v.written.as_ref()).map(|all| all.iter().map(|of| of.lost).sum::<u64>()));
     "apply_errors" Lab Count "errors while applying: #" "errors that PostgreSQL counted while it applied what other groups write, a lost connection among them" => |m| incoming(m, |subscription| Some(subscription.errors));
     "conflicts" Lab Count "conflicts that PostgreSQL counted: #" "all that PostgreSQL 18 and later counts as conflicts with changes from other groups: each attempt at a duplicate key, `no_row` and `origin_differs`" => |m| incoming(m, |subscription| subscription.conflicts);
@@ -318,12 +321,12 @@ fn differing(model: Model) -> Option<u64> {
     nodes.values().map(|tally| tally.unreadable.is_none().then_some(tally.differing)).sum()
 }
 
-fn split(model: Model, part: fn(&PhaseTimes) -> Option<f64>) -> QuantityValue {
+fn phase_time(model: Model, part: fn(&PhaseTimes) -> Option<f64>) -> QuantityValue {
     number(model.handovers.last().and_then(|h| part(&h.phase_times())))
 }
 
 /// What only this primary has, if the last `verify` read two.
-fn side<'a>(model: Model<'a>, node: &Node) -> Option<&'a SplitBrainSide> {
+fn split_brain_side<'a>(model: Model<'a>, node: &Node) -> Option<&'a SplitBrainSide> {
     model.group.verification.as_ref()?.sides.get(&node.name)
 }
 

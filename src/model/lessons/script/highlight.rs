@@ -43,7 +43,6 @@ pub const SCREEN_PARTS: [(&str, ScreenPart); 11] = [
     ("journal", ScreenPart::Journal),
 ];
 
-/// What a text highlights.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum HighlightTarget {

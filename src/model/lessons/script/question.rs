@@ -11,7 +11,6 @@ use crate::model::lessons::script::{Script, Step, StepKind, StepProgress};
 pub struct QuizQuestion {
     /// The question (markdown).
     pub text: String,
-    /// The possible answers.
     pub choices: Vec<String>,
     /// The index of the right one.
     pub answer: usize,
@@ -20,7 +19,6 @@ pub struct QuizQuestion {
 }
 
 impl QuizQuestion {
-    /// The right choice.
     pub fn correct_choice(&self) -> &str {
         self.choices.get(self.answer).map_or("", String::as_str)
     }

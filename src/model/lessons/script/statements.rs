@@ -9,7 +9,6 @@ use crate::model::lessons::script::{Script, StepKind};
 /// SQL that a step has run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LessonStatement {
-    /// The step.
     pub step: usize,
     /// The operation that has the answer.
     pub op: OpId,

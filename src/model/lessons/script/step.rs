@@ -6,7 +6,6 @@ use crate::model::commands::Command;
 use crate::model::lessons::condition::{Condition, Metric};
 use crate::model::lessons::script::{ExpectedResult, HighlightTarget, LessonQuery, QuizQuestion};
 
-/// What a step does.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum StepKind {
     /// Narration (markdown).
@@ -67,7 +66,6 @@ impl Default for StepKind {
 pub struct Step {
     /// Its name in reports: given, or made from what it does.
     pub name: String,
-    /// What it does.
     pub kind: StepKind,
     /// For a `do` that must fail or be refused: a part of the expected message.
     pub refused: Option<String>,

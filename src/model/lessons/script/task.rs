@@ -27,7 +27,7 @@ impl Script {
 
     /// The first journal entry that a learner may see. A task may hide what prepared it, until its goal is reached.
     pub fn journal_from(&self) -> usize {
-        let open = |task: &usize| (self.prepared_from(*task)..=self.goal_of(*task)).contains(&self.at);
+        let open = |task: &usize| (self.first_setup_step(*task)..=self.goal_of(*task)).contains(&self.at);
         let mut hiding = (0..self.steps.len()).filter(|at| self.steps[*at].hides_journal);
         match hiding.find(open).filter(|_| self.interactive) {
             Some(task) => self.results.get(task).map_or(usize::MAX, |result| result.after),
@@ -36,7 +36,7 @@ impl Script {
     }
 
     /// The first step that prepares this task: the one after the goal before it.
-    fn prepared_from(&self, task: usize) -> usize {
+    fn first_setup_step(&self, task: usize) -> usize {
         self.steps[..task].iter().rposition(is_goal).map_or(0, |before| before + 1)
     }
 
@@ -50,7 +50,7 @@ impl Script {
         let from = |task: usize| match self.steps[..task].iter().rposition(Step::is_text) {
             // What earlier texts described is known, unless the task hides that, too.
             Some(text) if !self.steps[task].hides_journal => text,
-            _ => self.prepared_from(task),
+            _ => self.first_setup_step(task),
         };
         (0..self.steps.len()).filter(|at| self.interactive && is_task(at)).map(|task| from(task)..task).collect()
     }

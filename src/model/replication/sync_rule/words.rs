@@ -17,7 +17,6 @@ pub enum CandidateState {
     NoReplay,
     /// Still catching up: PostgreSQL doesn't count it yet.
     CatchingUp,
-    /// Not connected.
     Disconnected,
 }
 
@@ -115,19 +114,19 @@ fn too_few(k: u32, here: usize, listed: Option<usize>) -> String {
             format!("The rule asks for {} but lists {lists}: no commit can ever return.", plural(k.into(), "standby"))
         }
         None if here == 0 => NO_SYNC_STANDBY.to_owned(),
-        None => format!("{}: commits wait.", only(here, k, "stream")),
+        None => format!("{}: commits wait.", describe_shortfall(here, k, "stream")),
     }
 }
 
 /// `here`: how many of the required standbys do it, at least 1; `verb`: what they do, in the plural.
-fn only(here: usize, k: u32, verb: &str) -> String {
+fn describe_shortfall(here: usize, k: u32, verb: &str) -> String {
     match here {
         1 => format!("Only 1 of the {k} required standbys {verb}s"),
         _ => format!("Only {here} of the {k} required standbys {verb}"),
     }
 }
 
-fn have(k: u32) -> &'static str {
+fn has_or_have(k: u32) -> &'static str {
     singular_or_plural(k.into(), "has", "have")
 }
 
@@ -153,7 +152,7 @@ fn explain_first_wildcard(k: u32, all: &[SyncCandidate], done: &str, server: &st
         1 => "the first standby that connects".to_owned(),
         _ => format!("the first {k} standbys that connect"),
     };
-    let lead = format!("A commit returns only after {who} {} {done} it (* matches any name).", have(k));
+    let lead = format!("A commit returns only after {who} {} {done} it (* matches any name).", has_or_have(k));
     if here.len() < k as usize {
         return format!("{lead} {}", too_few(k, here.len(), None));
     }
@@ -178,7 +177,7 @@ fn explain_first(k: u32, all: &[SyncCandidate], apart: usize, done: &str, server
         (None, Some(held)) => format!("disconnects, commits wait.{held}"),
         (None, None) => "disconnects or freezes, commits wait.".to_owned(),
     };
-    format!("A commit returns only after {list} {} {done} it. If {one} {then}", have(k))
+    format!("A commit returns only after {list} {} {done} it. If {one} {then}", has_or_have(k))
 }
 
 /// `apart`: how many listed standbys follow another server.
@@ -198,11 +197,11 @@ fn explain_any(k: u32, all: &[SyncCandidate], apart: usize, done: &str, star: bo
     let then = match (healthy.checked_sub(k as usize), &names[..]) {
         (_, [one]) if healthy == 0 && !star => format!("{one} does not answer: commits wait."),
         _ if healthy == 0 => "None answers: commits wait.".to_owned(),
-        (None, _) => format!("{} now: commits wait.", only(healthy, k, "answer")),
+        (None, _) => format!("{} now: commits wait.", describe_shortfall(healthy, k, "answer")),
         (Some(0), _) => format!("If one{more} standby fails, commits wait."),
         (Some(spare), _) => format!("If {}{more} standbys fail, commits wait.", spare + 1),
     };
-    format!("A commit returns when {who} {} {done} it. {then}", have(k))
+    format!("A commit returns when {who} {} {done} it. {then}", has_or_have(k))
 }
 
 #[cfg(test)]
@@ -211,11 +210,11 @@ mod tests {
 
     #[test]
     fn rule_naming_only_its_own_server_lists_no_standby() {
-        let nobody = "first 1 (p)".parse::<SyncRule>().unwrap().on("p");
+        let empty_rule = "first 1 (p)".parse::<SyncRule>().unwrap().on("p");
         let context =
             RuleContext { server: "p", level: CommitLevel::On, sync_candidates: &[], followed: true, others: &[] };
         let text = "The rule asks for 1 standby but lists none: no commit can ever return.";
-        assert_eq!(explain(&nobody, &context), text);
+        assert_eq!(explain(&empty_rule, &context), text);
     }
 
     #[test]

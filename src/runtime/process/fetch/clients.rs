@@ -123,8 +123,8 @@ async fn run(mut command: Command, client: &PackageClient, lock: &File) -> Resul
     if output.status.success() {
         return Ok(out);
     }
-    let said = reason(&err).or_else(|| reason(&out)).unwrap_or("it gave no reason".to_owned());
-    Err(failed(OPERATION, format!("{} failed: {said}", client.name)))
+    let why = reason(&err).or_else(|| reason(&out)).unwrap_or("it gave no reason".to_owned());
+    Err(failed(OPERATION, format!("{} failed: {why}", client.name)))
 }
 
 /// The client's process group, killed when this is dropped.
@@ -227,12 +227,12 @@ async fn apt(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionReq
 }
 
 /// The packages in a simulated installation: `Inst libpq5 (15.18 Debian:12 [amd64])`.
-fn planned(plan: &str) -> impl Iterator<Item = &str> {
+fn planned_packages(plan: &str) -> impl Iterator<Item = &str> {
     plan.lines().filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next())
 }
 
 fn major_in(plan: &str) -> Option<u32> {
-    planned(plan).find_map(|name| name.strip_prefix("postgresql-")?.parse().ok())
+    planned_packages(plan).find_map(|name| name.strip_prefix("postgresql-")?.parse().ok())
 }
 
 /// Those that servers and tools need: programs, and libraries that this machine lacks. The lab doesn't
@@ -244,7 +244,7 @@ fn packages(plan: &str) -> Vec<&str> {
         let major = name.strip_prefix("postgresql-").map(|rest| rest.trim_start_matches("client-"));
         major.is_some_and(|major| major.bytes().all(|byte| byte.is_ascii_digit()))
     };
-    planned(plan).filter(|name| program(name) || library(name)).collect()
+    planned_packages(plan).filter(|name| program(name) || library(name)).collect()
 }
 
 #[cfg(test)]

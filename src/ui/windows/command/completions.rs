@@ -44,10 +44,14 @@ pub(super) fn completions(model: Model, typed: &str) -> Vec<Completion> {
     let typed = typed.trim_start();
     let wanted = model.shared.script.as_ref().and_then(|script| script.expected_command()).map(ToString::to_string);
     let wanted = wanted.filter(|command| command.starts_with(typed) && command != typed);
-    wanted.map(|text| offer(text, "what the lesson asks for")).into_iter().chain(usual(model, typed)).collect()
+    wanted
+        .map(|text| offer(text, "what the lesson asks for"))
+        .into_iter()
+        .chain(general_completions(model, typed))
+        .collect()
 }
 
-fn usual(model: Model, typed: &str) -> Vec<Completion> {
+fn general_completions(model: Model, typed: &str) -> Vec<Completion> {
     let Some((verb, args)) = typed.split_once(' ') else { return verbs(typed) };
     if let Some((.., help)) = OTHERS.iter().find(|(word, ..)| *word == verb) {
         return vec![offer(typed, *help)];
