@@ -164,9 +164,9 @@ pub enum LoadError {
         /// The operating system's message.
         why: String,
     },
-    /// Every lesson acts on its lab, and `--read-only` refuses that.
+    /// Every lesson changes its lab, and `--read-only` refuses that.
     #[error(
-        "lesson {0} acts on its lab, and --read-only refuses every action: leave --read-only out, or watch one: replab up --read-only"
+        "lesson {0} changes its lab, and --read-only refuses every action: omit --read-only, or watch one: replab up --read-only"
     )]
     ReadOnly(String),
     /// The file has errors.

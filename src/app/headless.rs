@@ -289,7 +289,7 @@ fn step_text(script: &Script, step: &Step, result: &StepResult) -> String {
     match &step.kind {
         _ if result.ok && step.is_solution && !step.commands().is_empty() => String::new(),
         StepKind::Say(text) | StepKind::Task(text) => format!("\n{text}\n\n"),
-        StepKind::Highlight(text) if result.ok => format!("\n{text}\n\n"),
+        StepKind::Observe(text) if result.ok => format!("\n{text}\n\n"),
         StepKind::Ask(question) => {
             let choices = question.choices.iter().enumerate().map(|(n, choice)| format!("  {}. {choice}\n", n + 1));
             format!("\n{}\n\n{}\n", question.text, choices.collect::<String>())

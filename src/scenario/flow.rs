@@ -110,7 +110,7 @@ impl FlowChecker<'_, '_> {
                 }
             }
             StepKind::Say(_)
-            | StepKind::Highlight(_)
+            | StepKind::Observe(_)
             | StepKind::Ask(_)
             | StepKind::Reveal(_)
             | StepKind::Pause(_)

@@ -180,7 +180,7 @@ impl StepParser<'_, '_> {
                 }
                 StepKind::Say(text)
             }
-            "observe" => StepKind::Highlight(self.trimmed("observe")?),
+            "observe" => StepKind::Observe(self.trimmed("observe")?),
             "do" => {
                 let commands;
                 (commands, spans) = self.commands()?;
@@ -381,7 +381,7 @@ pub fn name_of_kind(kind: &StepKind) -> String {
     };
     let list = |commands: &[Command]| commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
     match kind {
-        StepKind::Say(text) | StepKind::Highlight(text) | StepKind::Task(text) => heading(text),
+        StepKind::Say(text) | StepKind::Observe(text) | StepKind::Task(text) => heading(text),
         StepKind::Do(commands) | StepKind::Together(commands) => list(commands),
         StepKind::Wait { condition, .. } | StepKind::Expect { condition, .. } => condition.to_string(),
         StepKind::Pause(ms) => format!("pause of {ms} ms"),

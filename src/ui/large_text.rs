@@ -74,7 +74,7 @@ fn lesson_sentence(model: Model, step: &Step, view: &View) -> (String, Style) {
             || plural(found.lost, "acknowledged write") + singular_or_plural(found.lost, " is missing", " are missing");
         return (found.gone().filter(|gone| *gone > 0).map_or_else(missing, lost_writes), theme.bad);
     }
-    let metric = step.show.first().filter(|_| matches!(step.kind, StepKind::Highlight(_)));
+    let metric = step.show.first().filter(|_| matches!(step.kind, StepKind::Observe(_)));
     (metric.map_or_else(|| step_sentence(model, step), |metric| capitalize(&view.metric(metric, model))), theme.strong)
 }
 

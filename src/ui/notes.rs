@@ -124,6 +124,7 @@ fn step(script: &Script, at: usize) -> Option<String> {
             format!("ask {} (right is {}: {})", step.headline(), question.answer + 1, question.correct_choice())
         }
         StepKind::Reveal(of) => format!("answer to text {}", script.page_of(*of)),
+        StepKind::Observe(_) => format!("observe {}", step.headline()),
         _ => format!("{} {}", step.word(), step.headline()),
     };
     Some(prose::in_one_line(&text))

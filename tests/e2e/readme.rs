@@ -97,7 +97,8 @@ fn tutorial_blocks_commits_then_loses_exactly_ten_writes() {
     for line in blocks[1..].iter().flat_map(|block| block.lines()).map(command) {
         let text = line.strip_prefix("replab do ").unwrap_or_else(|| panic!("not a lab command: {line}"));
         let text = text.trim_matches('"');
-        let output = Command::new(env!("CARGO_BIN_EXE_replab")).envs(env.env()).args(["do", "--json", text]).output().unwrap();
+        let output =
+            Command::new(env!("CARGO_BIN_EXE_replab")).envs(env.env()).args(["do", "--json", text]).output().unwrap();
         assert!(output.status.success(), "{line}: {output:?}");
         let reply: replab::app::Reply = serde_json::from_slice(&output.stdout).unwrap();
         if text == "verify" {

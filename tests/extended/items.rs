@@ -27,7 +27,7 @@ const SEEDS: std::ops::RangeInclusive<u32> = 1..=3;
 const TEST_LIMIT: Duration = Duration::from_mins(15);
 /// Tests that depend on the PostgreSQL version. The others run only on 18, and so do exercises, whose numbers begin with these.
 const BY_VERSION: [&str; 5] =
-    ["facts::", "failover::failover_by_hand_and_by_itself", "settings::", "shortfall::each_setting", "slots::"];
+    ["facts::", "failover::manual_and_automatic_failover", "settings::", "shortfall::each_setting", "slots::"];
 const EXERCISES: [char; 2] = ['4', '5'];
 /// Manual-only tests: they write screenshots, or search without a time limit.
 const MANUAL_ONLY: [&str; 2] = ["e2e::screenshots::", "mismatches::hunt"];

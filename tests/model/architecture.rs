@@ -144,7 +144,7 @@ fn lessons_name_panels_and_keys_that_exist() {
         for step in script.steps {
             texts.extend(step.note.into_iter().chain(step.hints));
             match step.kind {
-                StepKind::Say(text) | StepKind::Highlight(text) => texts.push(text),
+                StepKind::Say(text) | StepKind::Observe(text) => texts.push(text),
                 StepKind::Ask(ask) => texts.extend([vec![ask.text, ask.why], ask.choices].concat()),
                 _ => {}
             }
@@ -205,9 +205,9 @@ fn docs_list_every_command_quantity_field_and_key() {
     let row = |name: &str, help: &str| format!("| `{}` | {help} |\n", name.trim().replace('|', "\\|"));
     let commands = replab::model::commands::spellings().map(|c| row(&format!("{} {}", c.verb, c.usage), c.help));
     assert_table(page, "| `sync off", &commands.collect::<String>());
-    let quantities = replab::model::lessons::condition::QUANTITIES.iter().map(|q| {
-        row(&q.of.word().map_or_else(|| q.name.to_owned(), |of| format!("{}({of})", q.name)), q.help)
-    });
+    let quantities = replab::model::lessons::condition::QUANTITIES
+        .iter()
+        .map(|q| row(&q.of.word().map_or_else(|| q.name.to_owned(), |of| format!("{}({of})", q.name)), q.help));
     assert_table(page, "| `state(node)`", &quantities.collect::<String>());
     let (actions, others): (Vec<_>, Vec<_>) = STEP.fields.iter().partition(|field| ACTIONS.contains(&field.name));
     assert_table(page, "| `say`", &actions.iter().map(|field| row(field.name, field.help)).collect::<String>());

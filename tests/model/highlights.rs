@@ -151,7 +151,7 @@ fn large_print_shows_the_essentials() {
     let large = || View { large: true, ..view() };
     let mut model = models::promoted();
     let action = |command: &str| Step::new(command, StepKind::Do(vec![command.parse().unwrap()]));
-    let observe = || Step::new("look", StepKind::Highlight("# What became of the writes\n\nLook.".into()));
+    let observe = || Step::new("look", StepKind::Observe("# What became of the writes\n\nLook.".into()));
     let mut counts = observe();
     counts.show = vec!["waiting".parse().unwrap()];
     let steps = vec![observe(), action("kill p"), counts, action("verify"), observe()];

@@ -34,7 +34,7 @@ fn texts(script: &Script) -> Vec<&str> {
     let mut all = Vec::new();
     for step in &script.steps {
         match &step.kind {
-            StepKind::Say(text) | StepKind::Highlight(text) | StepKind::Task(text) => all.push(text.as_str()),
+            StepKind::Say(text) | StepKind::Observe(text) | StepKind::Task(text) => all.push(text.as_str()),
             StepKind::Ask(ask) => {
                 all.extend([ask.text.as_str(), ask.why.as_str()]);
                 all.extend(ask.choices.iter().map(String::as_str));

@@ -180,7 +180,10 @@ fn a_field_next_to_its_alias_is_an_error() {
 fn recordings_keep_the_released_spelling() {
     let command: Command = "conflict-policy last-writer".parse().unwrap();
     assert_eq!("settle last-writer".parse(), Ok(command.clone()));
-    assert_eq!((command.to_string().as_str(), json!(command)), ("conflict-policy last-writer", json!("settle last-writer")));
+    assert_eq!(
+        (command.to_string().as_str(), json!(command)),
+        ("conflict-policy last-writer", json!("settle last-writer"))
+    );
     let condition: Condition = "rejoin_method(p) = rewound".parse().unwrap();
     assert_eq!(json!(condition), json!("came_back(p) = rewound"));
 }
@@ -188,8 +191,12 @@ fn recordings_keep_the_released_spelling() {
 /// The numbers and booleans of a JSON value, by path.
 fn numbers(value: &Value, path: &str, found: &mut BTreeMap<String, Value>) {
     match value {
-        Value::Array(items) => items.iter().enumerate().for_each(|(i, item)| numbers(item, &format!("{path}/{i}"), found)),
-        Value::Object(fields) => fields.iter().for_each(|(name, field)| numbers(field, &format!("{path}/{name}"), found)),
+        Value::Array(items) => {
+            items.iter().enumerate().for_each(|(i, item)| numbers(item, &format!("{path}/{i}"), found))
+        }
+        Value::Object(fields) => {
+            fields.iter().for_each(|(name, field)| numbers(field, &format!("{path}/{name}"), found))
+        }
         Value::Number(_) | Value::Bool(_) => drop(found.insert(path.to_owned(), value.clone())),
         Value::Null | Value::String(_) => {}
     }

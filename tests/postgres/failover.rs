@@ -23,7 +23,7 @@ fn steady() -> WriterPlan {
 }
 
 everywhere! { steady();
-    failover_by_hand_and_by_itself
+    manual_and_automatic_failover
     ;
     an_election_waits_for_enough_answers
     silent_and_cut_off_primaries
@@ -116,7 +116,7 @@ fn fork_in(history: &str) -> Option<Lsn> {
     history.trim().lines().last()?.split('\t').nth(1)?.parse().ok()
 }
 
-async fn failover_by_hand_and_by_itself<R: Runtime>(mut harness: Harness<R>) {
+async fn manual_and_automatic_failover<R: Runtime>(mut harness: Harness<R>) {
     wait_for_writes(&mut harness, 100).await;
     harness.command("kill p").await;
     harness.command("failover").await;

@@ -69,7 +69,7 @@ async fn mesh_reports_have_no_mismatch() {
     }
 }
 
-/// For hunting: `NET_SEEDS=4..20 cargo test --test net -- --ignored --nocapture`.
+/// For hunting: `NET_SEEDS=4..20 cargo test --test postgres -- --ignored --nocapture`.
 #[test]
 #[ignore = "a hunt for more, as long as one likes"]
 fn hunt() {

@@ -50,7 +50,7 @@ pub async fn measure(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()
         "4 clients write. Then all standbys are cut off at once. Lost: acknowledged writes that no standby has. Without a rule a 0 is luck: no commit waited.",
     );
     if let Some(first) = bench.standbys.first() {
-        comparing.note(format!("Unseen: of 100 writes, those that {first} does not show right after the commit. 1 away: commits a second while {first} is gone, and the primary knows it."));
+        comparing.note(format!("Unseen: of 100 writes, those that {first} does not show right after the commit. 1 down: commits a second while {first} is gone, and the primary knows it."));
     }
     if let Some(peer) = peers.first() {
         comparing.note(format!("Other primaries: no rule, and {} in place of a standby.", peer.node));

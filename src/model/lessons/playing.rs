@@ -89,7 +89,7 @@ impl<'a> LessonRunner<'a> {
             StepKind::Task(_) => self.finish(true, String::new()),
             StepKind::Goal { conditions, within_ms, during_ms } => self.check_goal(&conditions, within_ms, during_ms),
             StepKind::Say(_) if self.is_learner_next() => self.finish(true, String::new()),
-            StepKind::Say(_) | StepKind::Highlight(_) => self.show_text(String::new()),
+            StepKind::Say(_) | StepKind::Observe(_) => self.show_text(String::new()),
             StepKind::Ask(question) => self.ask(&question),
             StepKind::Reveal(of) => self.show_text(self.script().revealed(of)),
             StepKind::Do(_) | StepKind::Together(_) if self.waits_for_learner() => false,

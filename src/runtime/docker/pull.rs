@@ -45,7 +45,7 @@ async fn follow(
     loop {
         let idle_timeout = if layers.are_downloaded() { UNPACK_TIMEOUT } else { IDLE_TIMEOUT };
         match timeout(idle_timeout, messages.next()).await {
-            Err(_) => return Err(format!("the engine said nothing for {} s", idle_timeout.as_secs())),
+            Err(_) => return Err(format!("the engine sent no progress for {} s", idle_timeout.as_secs())),
             Ok(None) => return Ok(()),
             Ok(Some(Err(err))) => return Err(failure::reason(&err)),
             Ok(Some(Ok(info))) => layers.record(info).iter().for_each(|line| report(line)),
@@ -161,7 +161,7 @@ mod tests {
         let (ended, reported) = follow_lines(&good).await;
         assert_eq!((ended, reported.len()), (Ok(()), 5), "repeated lines are reported once: {reported:?}");
         let (ended, _) = follow_lines(&[(70, "18", "Pulling from library/postgres")]).await;
-        assert_eq!(ended, Err("the engine said nothing for 60 s".to_owned()));
+        assert_eq!(ended, Err("the engine sent no progress for 60 s".to_owned()));
         let (ended, _) =
             follow_lines(&[(1, "a", "Download complete"), (1, "b", "Downloading"), (70, "b", "Downloading")]).await;
         assert!(ended.is_err(), "one layer is still to be loaded");

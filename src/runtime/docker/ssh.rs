@@ -141,7 +141,7 @@ fn lines(text: &str) -> Vec<&str> {
 
 fn refusal(what: &str, to: &str, text: &str) -> RuntimeError {
     let lines = lines(text);
-    let why = lines.last().copied().unwrap_or("ssh ended and said nothing");
+    let why = lines.last().copied().unwrap_or("ssh exited without a message");
     match HINTS.iter().find(|(pattern, _)| lines.iter().any(|line| line.contains(pattern))) {
         Some((_, hint)) => hinted(what, why, format!("{hint}{to}")),
         None => plain(what, why),
@@ -185,7 +185,7 @@ mod tests {
         let err = refusal("x", "me@there", text);
         assert_eq!(err.why, "Host key verification failed.");
         assert!(err.hint.is_some_and(|hint| hint.ends_with("ssh me@there")));
-        assert!(refusal("x", "y", "").why.contains("said nothing"));
+        assert!(refusal("x", "y", "").why.contains("without a message"));
         assert_eq!(
             login_timed_out("x", "y", "Welcome\nand wait\n").why,
             "ssh could not log in within 30 s (ssh: and wait)"

@@ -38,7 +38,7 @@ pub(super) fn narration(script: &Script) -> String {
 
 fn in_markdown(script: &Script, kind: &StepKind) -> String {
     match kind {
-        StepKind::Say(text) | StepKind::Highlight(text) | StepKind::Task(text) => text.clone(),
+        StepKind::Say(text) | StepKind::Observe(text) | StepKind::Task(text) => text.clone(),
         StepKind::Ask(question) => question.text.clone(),
         StepKind::Reveal(of) => {
             let Some(question) = script.question(*of) else { return String::new() };

@@ -157,8 +157,8 @@ fn draw_step(buf: &mut Buffer, area: Rect, (at, step): (usize, &Step), selected:
     let cells = [
         Cell::new(1, glyph, style),
         Cell::right(4, (at + 1).to_string(), theme.dim),
-        Cell::new(6, word, theme.dim),
-        Cell::new(area.width.saturating_sub(16), &text, plain),
+        Cell::new(7, word, theme.dim),
+        Cell::new(area.width.saturating_sub(17), &text, plain),
     ];
     widgets::choice(buf, area, selected, &cells, theme);
 }
@@ -179,6 +179,7 @@ fn kind_and_text(script: &Script, at: usize, step: &Step, state: StepState) -> (
     };
     let word = match step.word() {
         "expect" => "check",
+        "look" => "observe",
         "reveal" => "answer",
         other => other,
     };

@@ -67,7 +67,7 @@ fn stalled_pull_is_abandoned() {
     let text = [
         "the image registry.example/none:18 isn't here: pulling it",
         "pulling registry.example/none:18: Pulling from library/postgres",
-        "the engine said nothing for 60 s",
+        "the engine sent no progress for 60 s",
     ];
     in_order(&out.err, &text);
 }

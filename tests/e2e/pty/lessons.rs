@@ -128,7 +128,7 @@ fn lesson_text_is_fully_visible_at_80x24() {
     for step in script.steps.iter().filter(|step| step.is_text()) {
         let (parts, key) = match &step.kind {
             StepKind::Ask(question) => (question.choices.clone(), (question.answer + 1).to_string()),
-            StepKind::Say(text) | StepKind::Highlight(text) => (paragraphs(text), " ".to_owned()),
+            StepKind::Say(text) | StepKind::Observe(text) => (paragraphs(text), " ".to_owned()),
             StepKind::Reveal(of) => (paragraphs(&script.question(*of).unwrap().why), " ".to_owned()),
             other => unreachable!("{other:?} is no text"),
         };

@@ -54,7 +54,7 @@ pub fn page(lesson: &Scenario) -> String {
 fn step_text(script: &Script, step: &Step) -> String {
     let codes = step.commands().iter().map(|c| format!("`{c}`")).collect::<Vec<_>>().join(", ");
     match &step.kind {
-        StepKind::Say(text) | StepKind::Highlight(text) | StepKind::Task(text) => {
+        StepKind::Say(text) | StepKind::Observe(text) | StepKind::Task(text) => {
             format!("\n{}\n", demote_headings(text))
         }
         StepKind::Do(_) if step.is_solution && step.may_fail => format!("\n→ if needed: {codes}\n"),

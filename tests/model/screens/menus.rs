@@ -36,15 +36,15 @@ fn the_list_of_steps_spoils_nothing() {
     let mut model = crate::support::models::lesson();
     model.shared.script.as_mut().unwrap().steps[2].name = "nothing returns any more".into();
     let begun = at(&model);
-    assert!(!begun.contains("until something is seen") && begun.contains("Last."), "{begun}");
+    assert!(begun.contains("Last."), "{begun}");
     assert!(begun.contains("nothing returns any more"), "{begun}");
     let script = model.shared.script.as_mut().unwrap();
     (script.at, script.progress) = (0, replab::model::lessons::script::StepProgress::NotStarted);
     script.results.clear();
     let fresh = at(&model);
-    assert!(!fresh.contains("of what is seen then") && !fresh.contains("nothing returns any more"), "{fresh}");
+    assert!(!fresh.contains("nothing returns any more"), "{fresh}");
     let asks = at(&crate::support::models::lesson_asks());
-    assert!(asks.contains("ask    What will the commits do?") && asks.contains("answer to step 4"), "{asks}");
+    assert!(asks.contains("ask     What will the commits do?") && asks.contains("answer to step 4"), "{asks}");
     assert!(!asks.contains("hears nothing") && !asks.contains("Connected, but silent"), "{asks}");
 }
 

@@ -144,7 +144,7 @@ fn words_on_the_screen_are_explained() {
     let of_panels = "streaming, catchup, disconnected, diverged, behind, idle, sync, potential, async, reserved, extended, \
                      unreserved, last known, heartbeat, synchronous_commit, asynchronous, acked, warned, unknown, lost, stranded";
     let of_columns = "newest, not arrived, missing, errors, no row, origin differs, stale, lacks, oldest, back, 99% see it, p50, p99, max, \
-                      tried, failed, pending, present, median, near, expected, trips, 1 away, unseen, per row, abroad, at risk";
+                      tried, failed, pending, present, median, near, expected, trips, 1 down, unseen, per row, abroad, at risk";
     for wanted in [of_the_manual, of_panels, of_columns].iter().flat_map(|words| words.split(", ")) {
         assert!(words.contains(&wanted), "{wanted} is not explained");
     }

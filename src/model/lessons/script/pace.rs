@@ -40,7 +40,7 @@ impl Script {
 
     fn words_on_screen(&self) -> usize {
         match self.text_step().map(|s| &s.kind) {
-            Some(StepKind::Say(text) | StepKind::Highlight(text)) => words(text),
+            Some(StepKind::Say(text) | StepKind::Observe(text)) => words(text),
             Some(StepKind::Reveal(of)) => {
                 self.question(*of).map_or(0, |q| words(&q.text) + words(q.correct_choice()) + words(&q.why))
             }

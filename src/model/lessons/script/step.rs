@@ -12,7 +12,7 @@ pub enum StepKind {
     Say(String),
     /// What an action has done to the cluster (markdown). It stays until it was read.
     #[serde(rename = "Look")]
-    Highlight(String),
+    Observe(String),
     /// Commands, one after another.
     Do(Vec<Command>),
     /// Commands, all at once; the step is over when the last of them is done.
@@ -113,11 +113,11 @@ impl Step {
         Self { name: name.into(), kind, ..Self::default() }
     }
 
-    /// Its field in the file, such as "say" or "do"; "reveal" for what follows from an `ask`.
+    /// Its `kind` in reports and pages, such as "say" or "do". `observe` keeps its released name, and "reveal" follows an `ask`.
     pub fn word(&self) -> &'static str {
         match self.kind {
             StepKind::Say(_) => "say",
-            StepKind::Highlight(_) => "look",
+            StepKind::Observe(_) => "look",
             StepKind::Do(_) | StepKind::Together(_) => "do",
             StepKind::Wait { .. } => "wait",
             StepKind::Expect { .. } => "expect",
@@ -139,11 +139,11 @@ impl Step {
 
     /// The conditions that it waits for or checks.
     pub fn conditions(&self) -> &[Condition] {
-        use StepKind::{Ask, Do, Expect, Goal, Highlight, Pause, Reveal, Say, Sql, Task, Together, Wait};
+        use StepKind::{Ask, Do, Expect, Goal, Observe, Pause, Reveal, Say, Sql, Task, Together, Wait};
         match &self.kind {
             Wait { condition, .. } | Expect { condition, .. } => std::slice::from_ref(condition),
             Goal { conditions, .. } => conditions,
-            Say(_) | Highlight(_) | Do(_) | Together(_) | Pause(_) | Sql(_) | Ask(_) | Reveal(_) | Task(_) => &[],
+            Say(_) | Observe(_) | Do(_) | Together(_) | Pause(_) | Sql(_) | Ask(_) | Reveal(_) | Task(_) => &[],
         }
     }
 
@@ -164,9 +164,9 @@ impl Step {
 
     /// The first line of its text without markdown; its name if it has no text.
     pub fn headline(&self) -> String {
-        use StepKind::{Ask, Do, Expect, Goal, Highlight, Pause, Reveal, Say, Sql, Task, Together, Wait};
+        use StepKind::{Ask, Do, Expect, Goal, Observe, Pause, Reveal, Say, Sql, Task, Together, Wait};
         let text = match &self.kind {
-            Say(text) | Highlight(text) | Task(text) | Ask(QuizQuestion { text, .. }) => text,
+            Say(text) | Observe(text) | Task(text) | Ask(QuizQuestion { text, .. }) => text,
             Do(_) | Together(_) | Wait { .. } | Expect { .. } | Pause(_) | Sql(_) | Goal { .. } | Reveal(_) => {
                 &self.name
             }
@@ -179,8 +179,8 @@ impl Step {
 
     /// Whether it is there to be read.
     pub fn is_text(&self) -> bool {
-        use StepKind::{Ask, Highlight, Reveal, Say, Task};
-        matches!(self.kind, Say(_) | Highlight(_) | Ask(_) | Reveal(_) | Task(_))
+        use StepKind::{Ask, Observe, Reveal, Say, Task};
+        matches!(self.kind, Say(_) | Observe(_) | Ask(_) | Reveal(_) | Task(_))
     }
 }
 
