@@ -1,16 +1,8 @@
 //! Runs nodes as containers or as processes. A node is one PostgreSQL data directory with its server. The runtime chooses paths, ports
 //! and users; the caller supplies the text of the files.
 //!
-//! A [`Runtime`] has three parts, and a new kind of backend implements those that it can:
-//!
-//! | part          | what it does                             | a cluster that exists | a failover manager (Patroni) | a new engine |
-//! |---------------|------------------------------------------|-----------------------|------------------------------|--------------|
-//! | [`Nodes`]     | finds nodes, reports states and logs     | yes                   | yes                          | yes          |
-//! | [`Power`]     | starts, stops, kills and freezes them    | no                    | yes                          | yes          |
-//! | [`Provision`] | creates and removes them and their files | no                    | no                           | yes          |
-//!
-//! The engines `docker` and `process` have all three, each in a file of the part's name. An action in `drive` asks only for the parts that it
-//! needs; starting a lab still needs all three.
+//! A [`Runtime`] has three parts: [`Nodes`] finds nodes and reports their states and logs, [`Power`] starts, stops, kills and freezes them,
+//! and [`Provision`] creates and removes them. `docker` and `process` implement each part in a file of its name.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
