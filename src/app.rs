@@ -139,6 +139,7 @@ async fn run(cli: Cli) -> Result<u8> {
         CliCommand::Do { argv: words, lab } => send::run(common, lab.as_deref(), words.join(" ")).await,
         CliCommand::Env { lab } => run::env(common, lab.as_deref()).await,
         CliCommand::Run { fresh: true, standbys, topology, argv: words, .. } => {
+            common.require_writable("run --fresh changes its lab")?;
             let spec = LabSpec::for_program(resolve_topology(topology.as_deref(), standbys)?, Purpose::Program(words));
             open(common, spec, &RunMode::silent()).await
         }
@@ -200,6 +201,7 @@ async fn open_chosen(
             Ok((code, if code == exit::OK { NextScreen::Start } else { NextScreen::Nothing }))
         }
         MenuTarget::Leftovers => {
+            common.require_writable("removing leftovers deletes their data")?;
             let quiet = GlobalOptions { quiet: true, ..common.clone() };
             notices.push(match clean::run(&quiet, &CleanArgs::default()).await {
                 Ok(exit::OK) => (Tone::Good, "Removed the leftovers of earlier labs.".to_owned()),

@@ -111,9 +111,16 @@ pub struct GlobalOptions {
     /// Draw with ASCII characters only.
     #[arg(long, global = true)]
     pub ascii: bool,
-    /// Observe only: refuse commands that change the lab.
+    /// Observe only: refuse commands that change the lab, and remove nothing.
     #[arg(long, global = true)]
     pub read_only: bool,
+}
+
+impl GlobalOptions {
+    /// Fails under `--read-only`. `change` says what would be changed, e.g. "price changes its lab".
+    pub fn require_writable(&self, change: &str) -> Result<(), UsageError> {
+        if self.read_only { Err(UsageError(format!("{change}: omit --read-only"))) } else { Ok(()) }
+    }
 }
 
 /// Where nodes run.

@@ -21,6 +21,7 @@ mod reducer;
 mod regions;
 mod released;
 mod screens;
+mod setup_cases;
 mod spoilers;
 mod tasks;
 mod waits;

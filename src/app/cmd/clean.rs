@@ -64,6 +64,7 @@ impl CleanArgs {
 }
 
 pub async fn run(common: &GlobalOptions, args: &CleanArgs) -> Result<u8> {
+    let args = &CleanArgs { dry_run: args.dry_run || common.read_only, ..args.clone() };
     let (engine, engine_error) = match Engine::connect_if_any().await {
         Ok(engine) => (engine, None),
         Err(e) => (None, Some(format!("{}{}", e.why, hint(&e)))),

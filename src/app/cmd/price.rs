@@ -24,6 +24,7 @@ do = "compare rules{group}"
 
 /// Measures on a cluster of this topology.
 pub async fn run(common: &GlobalOptions, topology: Topology) -> Result<u8> {
+    common.require_writable("price changes its lab")?;
     // With several groups, measure the first.
     let group = topology.groups().into_iter().flatten().next().map_or(String::new(), |group| format!(" in {group}"));
     let mut spec = LabSpec::generated("price", &script(&group))?;

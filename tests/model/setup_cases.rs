@@ -1,0 +1,67 @@
+//! Options and input files of the real program, without Docker or PostgreSQL.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use replab::runtime::{Owner, owner};
+use tempfile::tempdir;
+
+const REPLAB: &str = env!("CARGO_BIN_EXE_replab");
+
+/// Runs a command with all of its files in `dir`. Returns the exit code, standard output and standard error.
+fn run_in(dir: &Path, command: &mut Command) -> (i32, String, String) {
+    command.current_dir(dir).env("DOCKER_HOST", "unix:///nowhere");
+    let output = command.env("XDG_STATE_HOME", dir).env("XDG_CACHE_HOME", dir).output().unwrap();
+    let [out, err] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+    (output.status.code().unwrap(), out, err)
+}
+
+fn replab(dir: &Path, args: &str) -> (i32, String, String) {
+    run_in(dir, Command::new(REPLAB).args(args.split(' ')))
+}
+
+#[test]
+fn read_only_clean_is_a_dry_run() {
+    let dir = tempdir().unwrap();
+    let socket = dir.path().join("replab/run/0000000b.sock");
+    fs::create_dir_all(socket.parent().unwrap()).unwrap();
+    fs::write(&socket, "").unwrap();
+    let dead = Owner { pid: -1, ..owner::current("0000000b") };
+    fs::write(socket.with_extension("owner"), serde_json::to_string(&dead).unwrap()).unwrap();
+
+    let read_only = replab(dir.path(), "clean --read-only 0000000b");
+    assert!(socket.exists(), "{read_only:?}");
+    assert_eq!(read_only, replab(dir.path(), "clean --dry-run 0000000b"));
+    let cleaned = replab(dir.path(), "clean 0000000b");
+    assert!(!socket.exists(), "{cleaned:?}");
+}
+
+#[test]
+fn read_only_refuses_changes_before_they_start() {
+    let dir = tempdir().unwrap();
+    for args in [
+        "price",
+        "chaos",
+        "play 01",
+        "class 01",
+        "course site 01",
+        "run --fresh true",
+        "exam -- true",
+        "do heal",
+        "image build",
+    ] {
+        let (code, _, err) = replab(dir.path(), &format!("--read-only --no-fetch {args}"));
+        assert!(code == 2 && err.contains("--read-only"), "{args}: {code} {err}");
+    }
+}
+
+#[test]
+fn read_only_export_writes_only_new_files() {
+    let dir = tempdir().unwrap();
+    let (file, export) = (dir.path().join("a.svg"), "export 01 --svg 1s -o a.svg --read-only");
+    assert_eq!(replab(dir.path(), export).0, 0);
+    fs::write(&file, "mine").unwrap();
+    assert_eq!(replab(dir.path(), export).0, 2);
+    assert_eq!(fs::read_to_string(file).unwrap(), "mine");
+}
