@@ -56,7 +56,7 @@ pub use socket::Reply;
 /// Runs the program and returns its exit code.
 pub fn main() -> ExitCode {
     panics::install();
-    let cli = match crate::cli::definition().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)) {
+    let cli = match parse_command_line() {
         Ok(cli) => cli,
         Err(parse_error) => return print_parse_error(&parse_error).into(),
     };
@@ -72,6 +72,15 @@ pub fn main() -> ExitCode {
     // A thread that still blocks, on a question at the terminal for example, must not delay the exit.
     runtime.shutdown_background();
     code.into()
+}
+
+/// An option without effect only gets a warning, because released scripts may pass it.
+fn parse_command_line() -> Result<Cli, clap::Error> {
+    let matches = crate::cli::definition().try_get_matches()?;
+    if let Some(warning) = crate::cli::unused_options_warning(&matches) {
+        drop(print::print_message(&warning));
+    }
+    Cli::from_arg_matches(&matches)
 }
 
 /// Prints help and version unchanged. An error quotes the command line, so it is sanitised for the terminal and loses its colours.

@@ -15,7 +15,7 @@ mod help;
 mod values;
 
 pub use exam::{ExamArgs, ExamLimits};
-pub use help::{definition, lab_commands};
+pub use help::{definition, lab_commands, unused_options_warning};
 use values::{columns_and_rows, duration, fault_kinds, report_file, setting, size, timestamp, writable};
 
 /// Exit codes, as documented in docs/commands.md.

@@ -1,6 +1,7 @@
 //! Help texts: subcommands grouped by purpose, each with the global options that affect it, and the list of lab commands.
 
-use clap::{Arg, Command, CommandFactory as _};
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Command, CommandFactory as _};
 
 use crate::cli::Cli;
 use crate::model::commands::spellings;
@@ -12,7 +13,8 @@ const SELECT: &[&str] = &["runtime", "image", "pg-bin", "postgres"];
 const START: &[&str] = &["relays", "no-fetch", "set", "disk-floor"];
 const SCREEN: &[&str] = &["no-color", "theme", "ascii"];
 const OUTPUT: &[&str] = &["json", "quiet"];
-const LAB: OptionSets = &[SELECT, START, SCREEN, OUTPUT, &["record", "share", "join", "read-only"]];
+const SESSION: &[&str] = &["record", "share", "join"];
+const LAB: OptionSets = &[SELECT, START, SCREEN, OUTPUT, SESSION, &["read-only"]];
 
 /// The headings of `replab --help`, their subcommands, and the global options that affect each subcommand.
 const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
@@ -23,17 +25,17 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
             ("up", LAB),
             ("do", &[OUTPUT, &["read-only"]]),
             ("psql", &[]),
-            ("chaos", &[SELECT, START, OUTPUT, &["record", "share"]]),
-            ("price", &[SELECT, START, OUTPUT, &["record", "share"]]),
+            ("chaos", &[SELECT, START, OUTPUT, SESSION]),
+            ("price", &[SELECT, START, OUTPUT, SESSION]),
             ("eject", &[&["image", "postgres", "set"]]),
         ],
     ),
     (
         "Test your application",
         &[
-            ("run", &[SELECT, START, &["quiet", "record", "share"]]),
+            ("run", &[SELECT, START, SESSION, &["quiet"]]),
             ("env", &[&["json"]]),
-            ("exam", &[SELECT, START, SCREEN, OUTPUT, &["record", "share"]]),
+            ("exam", &[SELECT, START, SCREEN, OUTPUT, SESSION]),
         ],
     ),
     (
@@ -42,7 +44,7 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
             ("class", &[SELECT, START, SCREEN, OUTPUT, &["share", "join", "read-only"]]),
             ("notes", &[SCREEN, OUTPUT, &["read-only"]]),
             ("share", &[OUTPUT]),
-            ("course", &[SELECT, START, &["quiet", "theme", "read-only"]]),
+            ("course", &[SELECT, START, &["quiet", "theme", "share", "join", "read-only"]]),
             ("export", &[&["quiet", "theme", "read-only"]]),
             ("check", &[OUTPUT]),
             ("schema", &[]),
@@ -53,12 +55,57 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
         &[
             ("doctor", &[SELECT, &["relays", "no-fetch", "disk-floor", "json"]]),
             ("clean", &[OUTPUT, &["read-only"]]),
-            ("image", &[OUTPUT, &["postgres"]]),
+            ("image", &[OUTPUT, &["image", "postgres"]]),
             ("completions", &[]),
             ("man", &[]),
         ],
     ),
 ];
+
+/// Subcommands that refuse a global option with an error of their own.
+const REFUSED: [(&str, &str); 8] = [
+    ("replay", "record"),
+    ("class", "record"),
+    ("chaos", "read-only"),
+    ("price", "read-only"),
+    ("exam", "read-only"),
+    ("share", "read-only"),
+    ("run --fresh", "read-only"),
+    ("image build", "read-only"),
+];
+
+/// The subcommand as a warning names it, and the global options that affect it. Narrower than [`SECTIONS`] where the arguments matter.
+fn effective_options(matches: &ArgMatches) -> Option<(&str, OptionSets)> {
+    let (name, args) = matches.subcommand()?;
+    let (_, listed) = SECTIONS.into_iter().flat_map(|(_, rows)| rows).find(|(known, _)| *known == name)?;
+    let found: (&str, OptionSets) = match (name, args.subcommand_name()) {
+        ("run", _) if args.get_flag("fresh") => ("run --fresh", *listed),
+        ("run", _) => ("run without --fresh", &[&["quiet"]]),
+        ("image", Some("build")) => ("image build", &[&["image", "postgres", "quiet"]]),
+        ("image", _) => ("image list", &[&["json"]]),
+        _ => (name, *listed),
+    };
+    Some(found)
+}
+
+/// A warning about the global options on the command line that have no effect on the subcommand. None if an effective `--quiet` hides it.
+pub fn unused_options_warning(matches: &ArgMatches) -> Option<String> {
+    let (subcommand, option_sets) = effective_options(matches)?;
+    let applies = |long: &str| option_sets.iter().any(|set| set.contains(&long));
+    if applies("quiet") && matches.get_flag("quiet") {
+        return None;
+    }
+    let root = Cli::command();
+    let unused: Vec<String> = root
+        .get_arguments()
+        .filter(|arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine))
+        .filter_map(Arg::get_long)
+        .filter(|&long| !applies(long) && !REFUSED.contains(&(subcommand, long)))
+        .map(|long| format!("--{long}"))
+        .collect();
+    let verb = if unused.len() == 1 { "has" } else { "have" };
+    (!unused.is_empty()).then(|| format!("warning: {} {verb} no effect on {subcommand}", unused.join(", ")))
+}
 
 /// The command line as it is parsed. Every subcommand accepts all global options, because released scripts may pass them, but its help shows
 /// only those that affect it.
@@ -118,6 +165,26 @@ mod tests {
         assert!(!play.contains("--way") && !play.contains("beside"), "{play}");
         let check = help(&["help", "check"]);
         assert!(check.contains("--json") && !check.contains("--image"), "{check}");
+    }
+
+    #[test]
+    fn only_given_options_without_effect_are_reported() {
+        for (args, expected) in [
+            ("--runtime auto check a", Some("--runtime has no effect on check")),
+            ("list -q", Some("--quiet has no effect on list")),
+            ("run --postgres 15 --set a=b psql", Some("--postgres, --set have no effect on run without --fresh")),
+            ("image list --postgres 17", Some("--postgres has no effect on image list")),
+            ("image --postgres 17 build", None),
+            ("run --fresh --postgres 15 psql", None),
+            ("run -- psql --json", None),
+            ("check a -q --ascii", None),
+            ("replay --record a", None),
+            ("man", None),
+            ("--ascii", None),
+        ] {
+            let matches = definition().try_get_matches_from(format!("replab {args}").split(' ')).unwrap();
+            assert_eq!(unused_options_warning(&matches), expected.map(|text| format!("warning: {text}")), "{args}");
+        }
     }
 
     #[test]

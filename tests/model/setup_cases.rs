@@ -65,3 +65,11 @@ fn read_only_export_writes_only_new_files() {
     assert_eq!(replab(dir.path(), export).0, 2);
     assert_eq!(fs::read_to_string(file).unwrap(), "mine");
 }
+
+#[test]
+fn option_without_effect_gets_one_warning() {
+    let dir = tempdir().unwrap();
+    let (code, out, err) = replab(dir.path(), "check 01 --image nope --record x");
+    assert_eq!((code, out, String::new()), replab(dir.path(), "check 01"));
+    assert_eq!((code, err.as_str()), (0, "replab: warning: --image, --record have no effect on check\n"));
+}

@@ -109,7 +109,11 @@ impl TestEnv {
     /// The program with these arguments.
     pub fn replab(&self, words: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
-        command.envs(self.env()).args(words).args(self.backend.args());
+        command.envs(self.env()).args(words);
+        // These would warn that the backend's options have no effect.
+        if !matches!(words.first(), Some(&("do" | "env"))) {
+            command.args(self.backend.args());
+        }
         command
     }
 
