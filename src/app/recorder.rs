@@ -15,6 +15,7 @@ use crate::recording::keyframes::RecordingSource;
 use crate::recording::{
     ChainLink, ChunkLocation, FORMAT, Header, RecordingChunk, RecordingIndex, encode_header, read_header,
 };
+use crate::scenario::regular_file;
 
 /// The file name extension of recordings.
 pub const EXTENSION: &str = "replab";
@@ -195,7 +196,7 @@ pub fn recordings(dir: &Path) -> Vec<PathBuf> {
 /// Reads the header of a recording; the error says why it can't be read.
 pub fn read_file_header(path: &Path) -> Result<Header> {
     let mut first = Vec::new();
-    File::open(path)?.take(MAX_HEADER_BYTES).read_to_end(&mut first)?;
+    regular_file::open(path)?.take(MAX_HEADER_BYTES).read_to_end(&mut first)?;
     Ok(read_header(&first)?.0)
 }
 

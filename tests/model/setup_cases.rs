@@ -73,3 +73,16 @@ fn option_without_effect_gets_one_warning() {
     assert_eq!((code, out, String::new()), replab(dir.path(), "check 01"));
     assert_eq!((code, err.as_str()), (0, "replab: warning: --image, --record have no effect on check\n"));
 }
+
+#[test]
+fn large_foreign_file_is_refused_by_its_header() {
+    let dir = tempdir().unwrap();
+    // Sparse, and twice the memory limit.
+    fs::File::create(dir.path().join("large.bin")).unwrap().set_len(8 << 30).unwrap();
+    for args in ["replay large.bin --headless", "export large.bin --cast -"] {
+        let script = format!("ulimit -v 4194304; exec \"$0\" {args}");
+        let (code, _, err) =
+            run_in(dir.path(), Command::new("sh").args(["-c", &script, REPLAB]).env("TOKIO_WORKER_THREADS", "2"));
+        assert!(code == 2 && err.contains("not a replab recording"), "{args}: {code} {err}");
+    }
+}

@@ -10,7 +10,7 @@ use crate::app::{files, paths, print, recorder, reports, signals, terminal};
 use crate::cli::{GlobalOptions, UsageError, exit};
 use crate::model::Lab;
 use crate::recording::shipped::{self, SHIPPED};
-use crate::recording::{RecordingIndex, RecordingPlayer, format_1};
+use crate::recording::{RecordingError, RecordingIndex, RecordingPlayer, format_1};
 use crate::report::Report;
 use crate::runtime::owner;
 use crate::ui::start_menu::MenuTarget;
@@ -92,6 +92,12 @@ fn shipped_numbers() -> String {
 
 pub(in crate::app) fn from_file(path: &Path, named: bool) -> Result<Recording> {
     let (name, numbers) = (path.display().to_string(), shipped_numbers());
+    // The header comes first: a file that is no recording may not fit into memory.
+    if let Err(why) = recorder::read_file_header(path)
+        && why.is::<RecordingError>()
+    {
+        bail!(UsageError(format!("{name}: {why}")));
+    }
     let unreadable = |why| UsageError(format!("can't read {name}: {why}; the built-in recordings are {numbers}"));
     open(&name, named.then(|| path.to_owned()), files::read(path).map_err(unreadable)?)
 }
