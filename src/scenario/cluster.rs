@@ -2,7 +2,7 @@
 
 use crate::model::NodeName;
 use crate::model::nodes::topology::{Distance, NodePlan, RegionName, Subscription, Topology};
-use crate::scenario::table::{self, Span, TomlTable};
+use crate::scenario::table::{self, Span, SpannedText, TomlTable};
 use crate::scenario::tree::FileReader;
 
 /// A primary and sixteen standbys.
@@ -30,7 +30,7 @@ pub fn read(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Topology {
 pub fn of_nodes(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Topology {
     let nodes = nodes(reader, cluster);
     let distances = distances(reader, cluster);
-    let clients = name(reader, cluster, "clients").map(|(region, _)| region);
+    let clients = cluster.text("clients").and_then(|text| region_name(reader, text));
     let subscriptions = subscriptions(reader, cluster, &nodes);
     let topology = Topology { nodes, clients, distances, subscriptions, ..Topology::default() };
     let span = cluster.text("clients").map(|t| t.span).or_else(|| cluster.key_span("node")).unwrap_or(0..0);
@@ -38,9 +38,20 @@ pub fn of_nodes(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Topolog
     topology
 }
 
-/// The name of a node, group or region in this field.
+/// The name of a node or group in this field.
 fn name(reader: &mut FileReader<'_>, table: &TomlTable<'_>, field: &str) -> Option<(NodeName, Span)> {
     reader.parse(table.text(field)?)
+}
+
+/// A name with capitals is an error, but is returned in lower case, so that no errors about missing regions follow from it.
+fn region_name(reader: &mut FileReader<'_>, name: SpannedText) -> Option<RegionName> {
+    let Ok(region) = name.text.to_ascii_lowercase().parse::<RegionName>() else {
+        return reader.parse(name).map(|(region, _)| region);
+    };
+    if region.as_str() != name.text {
+        reader.error(name.span, format!("a region's name can't have capital letters: write `{region}`"));
+    }
+    Some(region)
 }
 
 fn subscriptions(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>, nodes: &[NodePlan]) -> Vec<Subscription> {
@@ -70,7 +81,7 @@ fn distances(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<Distan
     let mut found: Vec<Distance> = Vec::new();
     for item in cluster.tables("distance") {
         let (texts, span) = (item.texts("between"), item.span("between").unwrap_or(0..0));
-        let regions: Vec<RegionName> = texts.iter().filter_map(|text| Some(reader.parse(text.clone())?.0)).collect();
+        let regions: Vec<RegionName> = texts.iter().filter_map(|text| region_name(reader, text.clone())).collect();
         let Ok([a, b]) = <[RegionName; 2]>::try_from(regions) else {
             if texts.len() != 2 {
                 reader.error(span, "a distance is between two regions: between = [\"eu\", \"us\"]");
@@ -144,7 +155,7 @@ fn nodes(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<NodePlan> 
         if let (Some((own, group_span)), Some(up)) = (own_group, above.filter(|up| up.group != group)) {
             reader.error(group_span, format!("{node} follows {}, which is not in the group {own}", up.name));
         }
-        let region = name(reader, &item, "region").map(|(region, _)| region).or_else(|| above?.region.clone());
+        let region = item.text("region").and_then(|text| region_name(reader, text)).or_else(|| above?.region.clone());
         plans.push(NodePlan { name: node, upstream, group, region });
     }
     plans

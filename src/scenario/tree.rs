@@ -34,7 +34,9 @@ impl<'a> FileReader<'a> {
     pub fn tree(&mut self, shape: &TableSchema) -> Option<DeTable<'a>> {
         let (tree, errors) = DeTable::parse_recoverable(self.text);
         for error in &errors {
-            self.error(error.span().unwrap_or(0..0), error.message());
+            let span = error.span().unwrap_or(0..0);
+            let (span, message) = lookalike_at(self.text, &span).unwrap_or_else(|| (span, error.message().to_owned()));
+            self.error(span, message);
         }
         let mut tree = errors.is_empty().then(|| tree.into_inner())?;
         resolve_aliases(&mut tree, shape);
@@ -167,6 +169,21 @@ impl<'a> FileReader<'a> {
             self.check_printable(item.get_ref(), item.span());
         }
     }
+}
+
+/// Finds a character in or next to a syntax error that only looks like TOML's. Text from web pages and word processors has them.
+fn lookalike_at(text: &str, error: &Span) -> Option<(Span, String)> {
+    let start = text.floor_char_boundary(error.start.saturating_sub(1));
+    let end = text.ceil_char_boundary(error.end + 1);
+    text.get(start..end)?.char_indices().find_map(|(offset, c)| {
+        let (name, replacement) = match c {
+            '\u{a0}' | '\u{2007}' | '\u{202f}' => ("a no-break space", "an ordinary space"),
+            '\u{2018}'..='\u{201f}' | '«' | '»' => ("a typographic quote", "a straight quote (\")"),
+            _ => return None,
+        };
+        let at = start + offset;
+        Some((at..at + c.len_utf8(), format!("this is {name} (U+{:04X}): replace it with {replacement}", u32::from(c))))
+    })
 }
 
 /// Gives fields their standard names. An alias next to its standard name stays, and is reported as an unknown field.

@@ -5,9 +5,12 @@ use std::path::Path;
 use std::process::Command;
 
 use replab::runtime::{Owner, owner};
+use replab::scenario::{Severity, check};
 use tempfile::tempdir;
 
 const REPLAB: &str = env!("CARGO_BIN_EXE_replab");
+/// A valid lesson without its title.
+const LESSON_BODY: &str = "summary = \"B\"\n[[step]]\nsay = \"C\"\n";
 
 /// Runs a command with all of its files in `dir`. Returns the exit code, standard output and standard error.
 fn run_in(dir: &Path, command: &mut Command) -> (i32, String, String) {
@@ -85,4 +88,26 @@ fn large_foreign_file_is_refused_by_its_header() {
             run_in(dir.path(), Command::new("sh").args(["-c", &script, REPLAB]).env("TOKIO_WORKER_THREADS", "2"));
         assert!(code == 2 && err.contains("not a replab recording"), "{args}: {code} {err}");
     }
+}
+
+#[test]
+fn lookalike_characters_are_named() {
+    for (line, column, cause) in [
+        ("title =\u{a0}\"A\"", 8, "no-break space"),
+        ("title\u{202f}= \"A\"", 6, "no-break space"),
+        ("title = \u{201c}A\u{201d}", 9, "typographic quote"),
+        ("title = \u{2018}A b\u{2019}", 9, "typographic quote"),
+    ] {
+        let found = check("a.toml", &format!("{line}\n{LESSON_BODY}")).shown;
+        assert!(found[0].column == column && found[0].message.contains(cause), "{line}: {found:?}");
+    }
+    assert!(!check("a.toml", &format!("title = \"\u{201c}A\u{a0}b\u{201d}\"\n{LESSON_BODY}")).has_errors());
+}
+
+#[test]
+fn capitals_in_a_region_are_the_only_error() {
+    let nodes = "[[cluster.node]]\nname = \"p\"\nregion = \"EU\"\n[[cluster.node]]\nname = \"s1\"\nfollows = \"p\"\nregion = \"eu\"\n";
+    let found = check("a.toml", &format!("title = \"A\"\n{LESSON_BODY}{nodes}")).shown;
+    let errors: Vec<_> = found.iter().filter(|one| one.severity == Severity::Error).collect();
+    assert!(errors.len() == 1 && errors[0].line == 7 && errors[0].message.contains("capital letters"), "{found:?}");
 }
