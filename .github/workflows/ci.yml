@@ -6,10 +6,6 @@ jobs:
   linux:
     runs-on: ubuntu-latest
     timeout-minutes: 60
-    env:
-      # The images are built from Debian's packages, and this distribution's apt knows archives of its own only: a variable of the repository
-      # has the address of a Debian mirror.
-      REPLAB_DEBIAN_MIRROR: ${{ vars.DEBIAN_MIRROR }}
     steps:
       - uses: actions/checkout@v7.0.1
         with:
@@ -18,8 +14,10 @@ jobs:
       - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy
       # The tests build their own images from Debian's packages, whose signatures this distribution doesn't trust by default.
       - run: sudo apt-get update && sudo apt-get install -y debootstrap debian-archive-keyring
+      # Ubuntu's apt knows no Debian archive, so the images come from debootstrap's default mirror.
+      - run: echo "REPLAB_DEBIAN_MIRROR=$(sed -n 's/^DEF_MIRROR="\(.*\)"$/\1/p' /usr/sbin/debootstrap)" >>"$GITHUB_ENV"
       # Some tests need root: they drop privileges, and add firewall rules.
-      - run: sudo -E env "PATH=$PATH" bash .ci/run
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" "REPLAB_DEBIAN_MIRROR=$REPLAB_DEBIAN_MIRROR" bash .ci/run
       - if: always()
         uses: actions/upload-artifact@v7.0.0
         with:

@@ -111,3 +111,12 @@ fn capitals_in_a_region_are_the_only_error() {
     let errors: Vec<_> = found.iter().filter(|one| one.severity == Severity::Error).collect();
     assert!(errors.len() == 1 && errors[0].line == 7 && errors[0].message.contains("capital letters"), "{found:?}");
 }
+
+/// A new fork has no variables or secrets, and sudo-rs ignores `-E`.
+#[test]
+fn ci_workflow_needs_no_repository_settings() {
+    let workflow = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/.github/workflows/ci.yml")).unwrap();
+    for needle in ["sudo -E", "vars.", "secrets."] {
+        assert!(!workflow.contains(needle), "{needle}");
+    }
+}
