@@ -216,7 +216,10 @@ async fn apt(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionReq
         let why = format!("this release has PostgreSQL {major}, and {needed} is needed");
         return Err(failed(OPERATION, why).with_hint("install micromamba, which has later versions, or use Docker"));
     }
-    run(apt(&[&["download"], &packages(&plan)[..]].concat()), client, lock).await?;
+    // As if nothing were installed: the sources may no longer have an installed package's version.
+    let mut download = apt(&["-o", "Dir::State::status=/dev/null", "download"]);
+    download.args([format!("postgresql-{major}"), format!("postgresql-client-{major}")]).args(libraries(&plan));
+    run(download, client, lock).await?;
     for package in fs::read_dir(&archives).failed(OPERATION)?.flatten() {
         let mut unpack = Command::new("dpkg-deb");
         unpack.arg("--extract").arg(package.path()).arg(&root);
@@ -235,16 +238,11 @@ fn major_in(plan: &str) -> Option<u32> {
     planned_packages(plan).find_map(|name| name.strip_prefix("postgresql-")?.parse().ok())
 }
 
-/// Those that servers and tools need: programs, and libraries that this machine lacks. The lab doesn't
-/// use the JIT compiler, which is half of the size.
-fn packages(plan: &str) -> Vec<&str> {
+/// The libraries that this machine lacks. The lab doesn't use the JIT compiler, which is half of the size.
+fn libraries(plan: &str) -> Vec<&str> {
     let compiler = |name: &str| name.starts_with("libllvm") || name.starts_with("libz3");
     let library = |name: &str| name.starts_with("lib") && !name.ends_with("-perl") && !compiler(name);
-    let program = |name: &str| {
-        let major = name.strip_prefix("postgresql-").map(|rest| rest.trim_start_matches("client-"));
-        major.is_some_and(|major| major.bytes().all(|byte| byte.is_ascii_digit()))
-    };
-    planned_packages(plan).filter(|name| program(name) || library(name)).collect()
+    planned_packages(plan).filter(|name| library(name)).collect()
 }
 
 #[cfg(test)]
@@ -252,12 +250,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plan_yields_programs_and_libraries() {
+    fn plan_yields_version_and_libraries() {
         let plan = "Reading package lists...\nInst libjson-perl (4 Debian:12 [all])\nInst postgresql-client-common (248 Debian:12 [all])\n\
             Inst libpq5 (15.18 Debian:12 [amd64])\nInst libllvm14 (1:14 Debian:12 [amd64])\nInst libz3-4 (4.8 Debian:12 [amd64])\n\
             Inst postgresql-client-15 (15.18 Debian:12 [amd64])\nInst ssl-cert (1 Debian:12 [all])\n\
             Inst postgresql-15 (15.18 Debian:12 [amd64])\nInst postgresql (15+248 Debian:12 [all])\nConf libpq5 (15.18 Debian:12 [amd64])\n";
-        assert_eq!(packages(plan), ["libpq5", "postgresql-client-15", "postgresql-15"]);
+        assert_eq!(libraries(plan), ["libpq5"]);
         assert_eq!((major_in(plan), major_in("Reading package lists...")), (Some(15), None));
     }
 
@@ -279,5 +277,32 @@ mod tests {
             assert_eq!(reason(text).as_deref(), Some(expected));
         }
         assert_eq!(reason("\n"), None);
+    }
+
+    /// Fetches into `dir` with a mock client that runs this script. Returns the result, and the arguments of each call as a line.
+    async fn mock_fetch(kind: PackageClientKind, dir: &Path, script: &str) -> (Result<PathBuf>, String) {
+        let program = dir.join("client");
+        let script = format!("#!/bin/sh\necho \"$*\" >>\"$0.calls\"\n{script}\n");
+        // Written by another process: a fork by a parallel test would keep the file open, and it could not be run (ETXTBSY).
+        let write = r#"printf %s "$1" >"$2" && chmod 755 "$2""#;
+        assert!(Command::new("sh").args(["-c", write, "sh"]).arg(script).arg(&program).status().unwrap().success());
+        let client = PackageClient { name: "mock", program, kind };
+        let lock = File::open("/dev/null").unwrap();
+        let result = client.fetch(&lock, dir, VersionRequirement::default()).await;
+        (result, fs::read_to_string(dir.join("client.calls")).unwrap())
+    }
+
+    /// The same with an apt-get that runs these commands for `update` and for the simulated installation.
+    async fn mock_apt(update: &str, simulate: &str) -> (Result<PathBuf>, String) {
+        let dir = tempfile::tempdir().unwrap();
+        let script = format!("case \"$*\" in *' update') {update} ;; *--simulate*) {simulate} ;; esac");
+        mock_fetch(PackageClientKind::Apt, dir.path(), &script).await
+    }
+
+    #[tokio::test]
+    async fn apt_downloads_the_client_package_even_if_installed() {
+        let (result, calls) = mock_apt("true", "echo Inst postgresql-15").await;
+        assert_eq!(result.unwrap(), Path::new("pg/usr/lib/postgresql/15/bin"));
+        assert!(calls.ends_with("download postgresql-15 postgresql-client-15\n"), "{calls}");
     }
 }
