@@ -12,11 +12,12 @@ use tokio::time::timeout;
 use super::OPERATION;
 use crate::model::POSTGRES;
 use crate::runtime::process::{ProcessErrorContext, Programs, blocking, directories, failed};
-use crate::runtime::versions::VersionRequirement;
+use crate::runtime::versions::{self, VersionRequirement};
 use crate::runtime::{Result, install};
 
 /// A client that takes longer probably has no network.
 const TIMEOUT: Duration = Duration::from_mins(10);
+const NEWER_VERSION_HINT: &str = "install micromamba, which has later versions, or use Docker";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PackageClientKind {
@@ -208,13 +209,15 @@ async fn apt(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionReq
     let package = wanted.exact.map_or_else(|| "postgresql".to_owned(), |major| format!("postgresql-{major}"));
     let plan = run(apt(&["--simulate", "--no-install-recommends", "install", &package]), client, lock).await?;
     let Some(major) = major_in(&plan) else {
-        return Err(failed(OPERATION, "apt-get offers none that isn't installed already"));
+        return Err(failed(OPERATION, "apt-get offers none that isn't installed already").with_hint(NEWER_VERSION_HINT));
     };
+    versions::validate(major)
+        .map_err(|why| failed(OPERATION, format!("this release's {why}")).with_hint(NEWER_VERSION_HINT))?;
     if !wanted.accepts(major) {
         let newer = || format!("{} or newer", wanted.minimum.unwrap_or(major));
         let needed = wanted.exact.map_or_else(newer, |exact| exact.to_string());
         let why = format!("this release has PostgreSQL {major}, and {needed} is needed");
-        return Err(failed(OPERATION, why).with_hint("install micromamba, which has later versions, or use Docker"));
+        return Err(failed(OPERATION, why).with_hint(NEWER_VERSION_HINT));
     }
     // As if nothing were installed: the sources may no longer have an installed package's version.
     let mut download = apt(&["-o", "Dir::State::status=/dev/null", "download"]);
@@ -304,5 +307,14 @@ mod tests {
         let (result, calls) = mock_apt("true", "echo Inst postgresql-15").await;
         assert_eq!(result.unwrap(), Path::new("pg/usr/lib/postgresql/15/bin"));
         assert!(calls.ends_with("download postgresql-15 postgresql-client-15\n"), "{calls}");
+    }
+
+    #[tokio::test]
+    async fn apt_refuses_an_old_version_before_the_download() {
+        let (result, calls) = mock_apt("true", "echo Inst postgresql-14").await;
+        let error = result.unwrap_err();
+        assert!(error.why.contains("PostgreSQL 14 is too old"), "{error}");
+        assert_eq!(error.hint.as_deref(), Some(NEWER_VERSION_HINT));
+        assert!(!calls.contains("download"), "{calls}");
     }
 }
