@@ -205,10 +205,12 @@ async fn apt(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionReq
         command.args(words).current_dir(&archives);
         command
     };
-    run(apt(&["update"]), client, lock).await?;
+    // One broken source fails the update, but the other lists are kept. Its error matters only if they don't offer PostgreSQL.
+    let updated = run(apt(&["update"]), client, lock).await;
     let package = wanted.exact.map_or_else(|| "postgresql".to_owned(), |major| format!("postgresql-{major}"));
-    let plan = run(apt(&["--simulate", "--no-install-recommends", "install", &package]), client, lock).await?;
-    let Some(major) = major_in(&plan) else {
+    let plan = run(apt(&["--simulate", "--no-install-recommends", "install", &package]), client, lock).await;
+    let Some(major) = plan.as_deref().ok().and_then(major_in) else {
+        updated.and(plan)?;
         return Err(failed(OPERATION, "apt-get offers none that isn't installed already").with_hint(NEWER_VERSION_HINT));
     };
     versions::validate(major)
@@ -221,7 +223,7 @@ async fn apt(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionReq
     }
     // As if nothing were installed: the sources may no longer have an installed package's version.
     let mut download = apt(&["-o", "Dir::State::status=/dev/null", "download"]);
-    download.args([format!("postgresql-{major}"), format!("postgresql-client-{major}")]).args(libraries(&plan));
+    download.args([format!("postgresql-{major}"), format!("postgresql-client-{major}")]).args(libraries(&plan?));
     run(download, client, lock).await?;
     for package in fs::read_dir(&archives).failed(OPERATION)?.flatten() {
         let mut unpack = Command::new("dpkg-deb");
@@ -316,5 +318,20 @@ mod tests {
         assert!(error.why.contains("PostgreSQL 14 is too old"), "{error}");
         assert_eq!(error.hint.as_deref(), Some(NEWER_VERSION_HINT));
         assert!(!calls.contains("download"), "{calls}");
+    }
+
+    #[tokio::test]
+    async fn broken_apt_source_is_reported_only_if_the_plan_fails() {
+        let broken = "echo E: no Release file >&2; exit 100";
+        let not_found = "echo E: Unable to locate package >&2; exit 100";
+        mock_apt(broken, "echo Inst postgresql-15").await.0.unwrap();
+        for (update, simulate, expected) in [
+            (broken, not_found, "no Release file"),
+            (broken, "true", "no Release file"),
+            ("true", not_found, "Unable to locate"),
+        ] {
+            let error = mock_apt(update, simulate).await.0.unwrap_err();
+            assert!(error.why.contains(expected), "{error}");
+        }
     }
 }
