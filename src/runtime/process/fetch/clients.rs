@@ -153,36 +153,41 @@ fn reason(text: &str) -> Option<String> {
 
 /// An environment with PostgreSQL alone. The client writes the directory's path into the programs, so they can't be moved later.
 async fn conda(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionRequirement) -> Result<PathBuf> {
-    let (packages, root) = (dir.join("packages"), dir.join("root"));
+    let packages = dir.join("packages");
     let mut command = client.command();
     command.args(["create", "--yes", "--prefix"]).arg(dir.join("pg"));
     command.args(["--override-channels", "--channel", "conda-forge", &format!("postgresql={}", major(wanted))]);
-    command.env("CONDA_PKGS_DIRS", &packages).env("MAMBA_ROOT_PREFIX", &root);
+    // MAMBA_ROOT_PREFIX is left alone: the user's mirrors and certificates may be configured there.
+    command.env("CONDA_PKGS_DIRS", &packages);
     run(command, client, lock).await?;
-    remove_caches([packages, root]).await?;
+    remove_cache(packages).await?;
     Ok("pg/bin".into())
 }
 
 /// Environments of pixi belong to a project.
 async fn pixi(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionRequirement) -> Result<PathBuf> {
-    let (packages, root, project) = (dir.join("packages"), dir.join("root"), dir.join("pg"));
+    let (packages, project) = (dir.join("packages"), dir.join("pg"));
     let pixi = |words: &[&str]| {
         let mut command = client.command();
-        command.args(words).env("PIXI_CACHE_DIR", &packages).env("PIXI_HOME", &root);
+        // PIXI_HOME is left alone: the user's mirrors and certificates are configured there.
+        command.args(words).env("PIXI_CACHE_DIR", &packages);
         command
     };
     let mut init = pixi(&["init", "--channel", "conda-forge"]);
     init.arg(&project);
     run(init, client, lock).await?;
+    // Overrides a user's setting that would put the environment outside the project.
+    fs::create_dir_all(project.join(".pixi")).failed(OPERATION)?;
+    fs::write(project.join(".pixi/config.toml"), "detached-environments = false\n").failed(OPERATION)?;
     let mut add = pixi(&["add", "--manifest-path"]);
     add.arg(project.join("pixi.toml")).arg(format!("postgresql={}", major(wanted)));
     run(add, client, lock).await?;
-    remove_caches([packages, root]).await?;
+    remove_cache(packages).await?;
     Ok("pg/.pixi/envs/default/bin".into())
 }
 
-async fn remove_caches(dirs: [PathBuf; 2]) -> Result<()> {
-    for dir in dirs.into_iter().filter(|dir| dir.exists()) {
+async fn remove_cache(dir: PathBuf) -> Result<()> {
+    if dir.exists() {
         blocking(OPERATION, move || directories::remove_tree(&dir)).await?.failed(OPERATION)?;
     }
     Ok(())
@@ -332,6 +337,22 @@ mod tests {
         ] {
             let error = mock_apt(update, simulate).await.0.unwrap_err();
             assert!(error.why.contains(expected), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn clients_keep_the_users_settings_and_get_their_own_cache() {
+        for (kind, settings, cache) in [
+            (PackageClientKind::Conda, "MAMBA_ROOT_PREFIX", "CONDA_PKGS_DIRS"),
+            (PackageClientKind::Pixi, "PIXI_HOME", "PIXI_CACHE_DIR"),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let script = format!("echo \"${settings}:${cache}\" >>\"$0.calls\"");
+            let (result, calls) = mock_fetch(kind, dir.path(), &script).await;
+            result.unwrap();
+            let inherited = std::env::var(settings).unwrap_or_default();
+            let expected = format!("{inherited}:{}", dir.path().join("packages").display());
+            assert_eq!(calls.lines().last(), Some(expected.as_str()));
         }
     }
 }
