@@ -153,12 +153,16 @@ fn reason(text: &str) -> Option<String> {
 
 /// An environment with PostgreSQL alone. The client writes the directory's path into the programs, so they can't be moved later.
 async fn conda(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionRequirement) -> Result<PathBuf> {
-    let packages = dir.join("packages");
+    let (packages, prefix) = (dir.join("packages"), dir.join("pg"));
+    // `create` would register the environment in ~/.conda/environments.txt, and micromamba has no setting against that. So this
+    // makes an empty environment, and the client installs into it.
+    directories::create_dirs(&prefix.join("conda-meta"), 0o755).failed(OPERATION)?;
+    fs::write(prefix.join("conda-meta/history"), "").failed(OPERATION)?;
     let mut command = client.command();
-    command.args(["create", "--yes", "--prefix"]).arg(dir.join("pg"));
+    command.args(["install", "--yes", "--prefix"]).arg(&prefix);
     command.args(["--override-channels", "--channel", "conda-forge", &format!("postgresql={}", major(wanted))]);
     // MAMBA_ROOT_PREFIX is left alone: the user's mirrors and certificates may be configured there.
-    command.env("CONDA_PKGS_DIRS", &packages);
+    command.env("CONDA_PKGS_DIRS", &packages).env("CONDA_REGISTER_ENVS", "false");
     run(command, client, lock).await?;
     remove_cache(packages).await?;
     Ok("pg/bin".into())
@@ -177,7 +181,7 @@ async fn pixi(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionRe
     init.arg(&project);
     run(init, client, lock).await?;
     // Overrides a user's setting that would put the environment outside the project.
-    fs::create_dir_all(project.join(".pixi")).failed(OPERATION)?;
+    directories::create_dirs(&project.join(".pixi"), 0o755).failed(OPERATION)?;
     fs::write(project.join(".pixi/config.toml"), "detached-environments = false\n").failed(OPERATION)?;
     let mut add = pixi(&["add", "--manifest-path"]);
     add.arg(project.join("pixi.toml")).arg(format!("postgresql={}", major(wanted)));
@@ -354,5 +358,13 @@ mod tests {
             let expected = format!("{inherited}:{}", dir.path().join("packages").display());
             assert_eq!(calls.lines().last(), Some(expected.as_str()));
         }
+    }
+
+    #[tokio::test]
+    async fn conda_installs_into_an_unregistered_environment() {
+        let dir = tempfile::tempdir().unwrap();
+        let script = r#"[ "$1 $CONDA_REGISTER_ENVS" = "install false" ] && [ -f "$4/conda-meta/history" ]"#;
+        let (result, calls) = mock_fetch(PackageClientKind::Conda, dir.path(), script).await;
+        assert!(result.is_ok(), "{calls}");
     }
 }
