@@ -142,9 +142,14 @@ impl ListenAddress {
         socket.set_reuseaddr(true)?;
         // Two sockets share the port: one listens while the upstream is up, the other reserves the port.
         #[cfg(unix)]
-        socket.set_reuseport(self.closes_when_down)?;
+        socket.set_reuseport(self.reserves_port())?;
         self.bind(&socket)?;
         Ok(socket)
+    }
+
+    /// Only Linux skips a socket that is bound but doesn't listen. macOS would give it the connections, and they would time out.
+    fn reserves_port(&self) -> bool {
+        cfg!(target_os = "linux") && self.closes_when_down
     }
 
     #[cfg(target_os = "linux")]
@@ -171,7 +176,7 @@ pub(super) struct Listener {
     listen_address: ListenAddress,
     /// None while closed.
     open: Option<TcpListener>,
-    /// Reserves the port while the listener is closed. Never listens.
+    /// Reserves the port while the listener is closed, on Linux only. Never listens.
     _reservation: Option<TcpSocket>,
     connections: JoinSet<()>,
 }
@@ -180,7 +185,7 @@ impl Listener {
     pub(super) fn bind(mut listen_address: ListenAddress) -> io::Result<Self> {
         let open = listen(listen_address)?;
         listen_address.at = open.local_addr()?;
-        let reservation = listen_address.closes_when_down.then(|| listen_address.socket()).transpose()?;
+        let reservation = listen_address.reserves_port().then(|| listen_address.socket()).transpose()?;
         Ok(Self { listen_address, open: Some(open), _reservation: reservation, connections: JoinSet::new() })
     }
 
@@ -312,5 +317,16 @@ mod tests {
         let [here, inside, beyond] = [7, 2, 8].map(|last| Ipv4Addr::new(127, 0, 0, last));
         let listen_address = ListenAddress::for_subnet((here, 0).into(), "127.0.0.0/29".parse().unwrap());
         assert_eq!(accepted_from(listen_address, here, [here, inside, beyond]).await, [true, true, false]);
+    }
+
+    #[tokio::test]
+    async fn closed_listener_keeps_its_port() {
+        let listen_address = ListenAddress::at((Ipv4Addr::LOCALHOST, 0).into()).close_when_down();
+        let mut listener = Listener::bind(listen_address).expect("bound");
+        let address = listener.address();
+        listener.close();
+        assert!(TcpSocket::new_v4().expect("a socket").bind(address).is_err(), "the port is reserved");
+        listener.reopen().await;
+        TcpStream::connect(address).await.expect("it listens again");
     }
 }
