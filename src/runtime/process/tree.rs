@@ -219,16 +219,38 @@ pub fn lock_file(data: &Path) -> Option<LockFile> {
 /// Removes the small System V segment of a killed server whose directory is about to go, if it is that very segment and no process is attached.
 pub fn release_shared_memory(data: &Path) {
     let Some(LockFile { pid, shared_memory: Some((key, id)), .. }) = lock_file(data) else { return };
-    let table = fs::read_to_string("/proc/sysvipc/shm").unwrap_or_default();
-    let same = |line: &&str| {
-        let row: Vec<&str> = line.split_whitespace().collect();
-        let field = |at: usize| row.get(at).copied().unwrap_or_default();
-        field(0) == key && field(1) == id && field(4) == pid.to_string() && field(6) == "0"
+    let pid = pid.to_string();
+    let is_orphan = match fs::read_to_string("/proc/sysvipc/shm") {
+        Ok(table) => has_row(&table, &[(0, &key), (1, &id), (4, &pid), (6, "0")]),
+        Err(_) if cfg!(target_os = "linux") => is_orphan_in_linux_ipcs(&ipcs(&["-m", "-i", &id]), &pid),
+        Err(_) => is_orphan_in_bsd_ipcs(&ipcs(&["-m", "-o", "-p"]), &id, &pid),
     };
-    if table.lines().any(|line| same(&line)) {
+    if is_orphan {
         let removed = Command::new("ipcrm").args(["-m", &id]).output();
         tracing::debug!(?removed, id, "shared memory of a killed server");
     }
+}
+
+/// The output of `ipcs`; empty if it can't be run.
+fn ipcs(options: &[&str]) -> String {
+    let output = Command::new("ipcs").args(options).env("LC_ALL", "C").output();
+    output.map(|out| String::from_utf8_lossy(&out.stdout).into_owned()).unwrap_or_default()
+}
+
+/// Whether this process created the described segment, and none is attached.
+fn is_orphan_in_linux_ipcs(details: &str, pid: &str) -> bool {
+    let field = |name: &str| details.split_whitespace().find_map(|word| word.strip_prefix(name));
+    field("cpid=") == Some(pid) && field("nattch=") == Some("0")
+}
+
+/// The same for a table with the columns `T ID KEY MODE OWNER GROUP NATTCH CPID LPID`.
+fn is_orphan_in_bsd_ipcs(table: &str, id: &str, pid: &str) -> bool {
+    has_row(table, &[(1, id), (6, "0"), (7, pid)])
+}
+
+/// Whether one row has all these values, each in its column.
+fn has_row(table: &str, cells: &[(usize, &str)]) -> bool {
+    table.lines().any(|row| cells.iter().all(|&(column, value)| row.split_whitespace().nth(column) == Some(value)))
 }
 
 /// Removes a killed server's lock file if another process has its id by now: PostgreSQL would refuse to
@@ -274,5 +296,21 @@ mod tests {
         if cfg!(target_os = "linux") {
             assert!(!Process { stat: ProcStat { start: me.stat.start + 1, ..me.stat }, ..me }.signal(Signal::CONT));
         }
+    }
+
+    #[test]
+    fn ipcs_identifies_an_orphaned_segment() {
+        let bsd = "T     ID     KEY        MODE       OWNER    GROUP NATTCH  CPID  LPID\nShared Memory:\n\
+            m  65536 0x0052e2c1 --rw-------      ann    staff      0    123    124\n\
+            m  65537 0x0052e2c2 --rw-------      ann    staff      6    200    200\n";
+        assert!(is_orphan_in_bsd_ipcs(bsd, "65536", "123"));
+        for (id, pid) in [("65536", "124"), ("65537", "200"), ("65537", "123")] {
+            assert!(!is_orphan_in_bsd_ipcs(bsd, id, pid), "{id} {pid}");
+        }
+        let linux = "Shared memory Segment shmid=1\nbytes=56\tlpid=124\tcpid=123\tnattch=0\n";
+        assert!(is_orphan_in_linux_ipcs(linux, "123"));
+        assert!(!is_orphan_in_linux_ipcs(linux, "124"));
+        assert!(!is_orphan_in_linux_ipcs(&linux.replace("nattch=0", "nattch=6"), "123"));
+        assert!(!is_orphan_in_linux_ipcs("", "123"));
     }
 }
