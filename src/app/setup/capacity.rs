@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::path::Path;
 
-use rustix::process::{Resource, getrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::runtime::{Dirs, Result, RuntimeError, free_bytes};
 
@@ -12,6 +12,8 @@ const MIB: u64 = 1024 * 1024;
 const LAB_BYTES: u64 = 256 * MIB;
 /// The minimum free space for starting a lab.
 const MIN_FREE_BYTES: u64 = 512 * MIB;
+/// Enough for a lab and all its viewers. Linux usually starts with this soft limit, macOS with 256.
+const OPEN_FILES: u64 = 1024;
 
 /// Bytes that must be free for a lab whose writer stops below this floor.
 pub fn required_bytes(floor: u64) -> u64 {
@@ -73,8 +75,18 @@ const LIMITS: [ResourceLimit; 4] = [
     ResourceLimit { resource: Resource::As, what: "memory in bytes", min: 2048 * MIB, raise: "ulimit -v unlimited" },
 ];
 
-/// Refuses limits too low for a lab. If its servers are containers (`processes` is false), only that of open files matters.
+/// The limit with its soft value raised to `OPEN_FILES`, as far as the hard value allows. None means unlimited.
+fn raised(limit: Rlimit) -> Rlimit {
+    let target = limit.maximum.map_or(OPEN_FILES, |hard| hard.min(OPEN_FILES));
+    Rlimit { current: limit.current.map(|soft| soft.max(target)), ..limit }
+}
+
+/// Raises the soft limit on open files, then refuses limits too low for a lab.
+/// If its servers are containers (`processes` is false), only that of open files matters.
 pub fn check_limits(processes: bool) -> Result<()> {
+    if let Err(error) = setrlimit(Resource::Nofile, raised(getrlimit(Resource::Nofile))) {
+        tracing::warn!(%error, "the limit on open files could not be raised");
+    }
     let ours = if processes { &LIMITS[..] } else { &LIMITS[..1] };
     let low = |limit: &&ResourceLimit| getrlimit(limit.resource).current.is_some_and(|now| now < limit.min);
     let Some(limit) = ours.iter().find(low) else { return Ok(()) };
@@ -113,5 +125,17 @@ mod tests {
         std::fs::write(&file, "").expect("written");
         let why = probe_write(&file.join("below"), "XDG_STATE_HOME").expect_err("not a directory");
         assert!(why.to_string().contains("file/below") && why.hint.is_some_and(|h| h.contains("XDG_STATE_HOME=DIR")));
+    }
+
+    #[test]
+    fn open_files_limit_is_raised_up_to_the_hard_limit() {
+        for (current, maximum, expected) in [
+            (Some(256), None, Some(OPEN_FILES)),
+            (Some(256), Some(512), Some(512)),
+            (Some(4096), Some(8192), Some(4096)),
+            (None, None, None),
+        ] {
+            assert_eq!(raised(Rlimit { current, maximum }), Rlimit { current: expected, maximum });
+        }
     }
 }
