@@ -7,7 +7,7 @@ use std::time::Duration;
 use bollard::models::{SystemInfo, SystemInfoCgroupDriverEnum, SystemInfoCgroupVersionEnum};
 use bollard::{API_DEFAULT_VERSION, ClientVersion, Docker};
 
-use super::failure::{Cause as _, ErrorContext as _, hinted};
+use super::failure::{Cause as _, ErrorContext as _, RESTART_HINT, hinted};
 use super::host::{self, DEFAULT_SOCKET, EngineHost};
 use super::network;
 use super::ssh::SshForward;
@@ -61,7 +61,7 @@ impl Engine {
         let docker = client(&host, &socket, API_DEFAULT_VERSION)?;
         let negotiated = tokio::time::timeout(CONNECT_TIMEOUT, docker.negotiate_version()).await;
         let restart = match host {
-            EngineHost::Socket(_) => "restart it: sudo systemctl restart docker",
+            EngineHost::Socket(_) => RESTART_HINT,
             EngineHost::Ssh(_) | EngineHost::Tcp(..) => "check that an engine listens there",
         };
         let docker = negotiated

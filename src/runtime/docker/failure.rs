@@ -12,12 +12,26 @@ use tokio::task::JoinError;
 use super::text::safe_text;
 use crate::runtime::{RuntimeError, install};
 
-pub(super) const START_HINT: &str = "start it: sudo systemctl start docker (or your Docker application)";
+pub(super) const START_HINT: &str = if cfg!(target_os = "macos") {
+    "start your Docker application"
+} else {
+    "start it: sudo systemctl start docker (or your Docker application)"
+};
+
+pub(super) const RESTART_HINT: &str = if cfg!(target_os = "macos") {
+    "restart your Docker application"
+} else {
+    "restart it: sudo systemctl restart docker"
+};
 
 /// Docker 20.10 may lose count of a network's endpoints when containers come and go at the same moment. Then it
 /// refuses to remove the network permanently, though `docker network inspect` shows no endpoints.
-const ENDPOINTS_HINT: &str = "if no container is in that network (docker network inspect), the engine has lost count, as 20.10 \
-    sometimes does: only a restart of the engine helps (sudo systemctl restart docker), then run replab clean";
+const ENDPOINTS_HINT: &str = if cfg!(target_os = "macos") {
+    "if no container is in that network (docker network inspect), restart your Docker application, then run replab clean"
+} else {
+    "if no container is in that network (docker network inspect), the engine has lost count, as 20.10 \
+    sometimes does: only a restart of the engine helps (sudo systemctl restart docker), then run replab clean"
+};
 
 pub(super) const PORT_HINT: &str = "stop what listens on that port, or destroy this node and add it again";
 
