@@ -148,7 +148,6 @@ async fn run(cli: Cli) -> Result<u8> {
         CliCommand::Do { argv: words, lab } => send::run(common, lab.as_deref(), words.join(" ")).await,
         CliCommand::Env { lab } => run::env(common, lab.as_deref()).await,
         CliCommand::Run { fresh: true, standbys, topology, argv: words, .. } => {
-            common.require_writable("run --fresh changes its lab")?;
             let spec = LabSpec::for_program(resolve_topology(topology.as_deref(), standbys)?, Purpose::Program(words));
             open(common, spec, &RunMode::silent()).await
         }

@@ -33,7 +33,7 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
     (
         "Test your application",
         &[
-            ("run", &[SELECT, START, SESSION, &["quiet"]]),
+            ("run", &[SELECT, START, SESSION, &["quiet", "read-only"]]),
             ("env", &[&["json"]]),
             ("exam", &[SELECT, START, SCREEN, OUTPUT, SESSION]),
         ],
@@ -45,7 +45,7 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
             ("notes", &[SCREEN, OUTPUT, &["read-only"]]),
             ("share", &[OUTPUT]),
             ("course", &[SELECT, START, &["quiet", "theme", "share", "join", "read-only"]]),
-            ("export", &[&["quiet", "theme", "read-only"]]),
+            ("export", &[&["quiet", "theme"]]),
             ("check", &[OUTPUT]),
             ("schema", &[]),
         ],
@@ -63,15 +63,13 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
 ];
 
 /// Subcommands that refuse a global option with an error of their own.
-const REFUSED: [(&str, &str); 8] = [
+const REFUSED: [(&str, &str); 6] = [
     ("replay", "record"),
     ("class", "record"),
     ("chaos", "read-only"),
     ("price", "read-only"),
     ("exam", "read-only"),
     ("share", "read-only"),
-    ("run --fresh", "read-only"),
-    ("image build", "read-only"),
 ];
 
 /// The subcommand as a warning names it, and the global options that affect it. Narrower than [`SECTIONS`] where the arguments matter.

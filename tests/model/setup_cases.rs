@@ -43,30 +43,10 @@ fn read_only_clean_is_a_dry_run() {
 #[test]
 fn read_only_refuses_changes_before_they_start() {
     let dir = tempdir().unwrap();
-    for args in [
-        "price",
-        "chaos",
-        "play 01",
-        "class 01",
-        "course site 01",
-        "run --fresh true",
-        "exam -- true",
-        "do heal",
-        "image build",
-    ] {
+    for args in ["price", "chaos", "play 01", "class 01", "course site 01", "exam -- true", "do heal"] {
         let (code, _, err) = replab(dir.path(), &format!("--read-only --no-fetch {args}"));
         assert!(code == 2 && err.contains("--read-only"), "{args}: {code} {err}");
     }
-}
-
-#[test]
-fn read_only_export_writes_only_new_files() {
-    let dir = tempdir().unwrap();
-    let (file, export) = (dir.path().join("a.svg"), "export 01 --svg 1s -o a.svg --read-only");
-    assert_eq!(replab(dir.path(), export).0, 0);
-    fs::write(&file, "mine").unwrap();
-    assert_eq!(replab(dir.path(), export).0, 2);
-    assert_eq!(fs::read_to_string(file).unwrap(), "mine");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use color_eyre::eyre::{Result, WrapErr};
 
-use crate::app::cmd::export::{check_overwrite, write_file};
+use crate::app::cmd::export::write_file;
 use crate::app::cmd::replay::{self, Recording};
 use crate::app::headless::RunMode;
 use crate::app::page::{self, html};
@@ -79,7 +79,6 @@ fn recording_file_name(script: &Script) -> String {
 fn write_lesson(common: &GlobalOptions, dir: &Path, script: &Script, recorded: &Recording) -> Result<()> {
     // Rewritten: a lab's own recording is readable only by its owner, and this copy must be as readable as the page.
     let recording = dir.join(recording_file_name(script));
-    check_overwrite(common, &recording)?;
     let fresh = recording.with_extension("new");
     let copied = fs::write(&fresh, &recorded.bytes).and_then(|()| fs::rename(&fresh, &recording));
     copied.wrap_err_with(|| format!("can't write {}", recording.display()))?;

@@ -231,7 +231,6 @@ fn process_preview(required: &Requirements<'_>, problems: Option<RuntimeError>) 
 }
 
 pub async fn build_image(common: &GlobalOptions) -> Result<u8> {
-    common.require_writable("image build replaces any image of the same name")?;
     let engine = Engine::connect().await?;
     let choice = Requirements::of(common, RuntimeNeeds::default())?.image();
     let image = docker::build(&engine, &choice, &progress_printer(common)).await.map_err(|e| match e.hint {

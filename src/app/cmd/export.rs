@@ -85,17 +85,11 @@ fn output_path(recorded: &Recording, named: Option<&Path>, suffix: &str) -> Resu
     Ok(path)
 }
 
-/// Under `--read-only`, only new files may be written.
-pub(in crate::app) fn check_overwrite(common: &GlobalOptions, path: &Path) -> Result<(), UsageError> {
-    if path.exists() { common.require_writable(&format!("{} would be overwritten", path.display())) } else { Ok(()) }
-}
-
 /// Writes a file, and prints its name.
 pub(in crate::app) fn write_file(common: &GlobalOptions, path: &Path, text: &str) -> Result<()> {
     if path.as_os_str() == STANDARD_OUTPUT {
         return Ok(print(text)?);
     }
-    check_overwrite(common, path)?;
     std::fs::write(path, text).wrap_err_with(|| format!("can't write {}", path.display()))?;
     if !common.quiet {
         print(&format!("{}\n", path.display()))?;
