@@ -120,8 +120,8 @@ fn only_the_commands_module_matches_on_commands() {
             let pattern = line.split_once("matches!(").map(|(_, after)| after).or_else(|| {
                 line.split_once("let ").and_then(|(_, after)| after.split_once(" = ")).map(|(pattern, _)| pattern)
             });
-            let of_std = |text: &str| text.contains("process::Command");
-            if pattern.is_some_and(|p| families.iter().any(|f| p.contains(f)) && !of_std(p)) {
+            let is_other_type = |text: &str| text.contains("process::Command") || text.contains("CliCommand");
+            if pattern.is_some_and(|p| families.iter().any(|f| p.contains(f)) && !is_other_type(p)) {
                 wrong.push(format!("{}, line of code {}: {}", path.display(), at + 1, line.trim()));
             }
         }

@@ -178,7 +178,7 @@ fn the_shop_takes_only_hosts_of_the_lab_and_values_that_libpq_knows() {
         ("host=p,s1,primary target_session_attrs=primary connect_timeout=2", "Ok"),
         ("host=localhost", "no host"),
         ("host=p,", "no host"),
-        ("host=p service=mine", "takes no service"),
+        ("host=p service=mine", "doesn't accept service"),
         ("host=/tmp", "usage"),
         ("connect_timeout=2", "usage"),
         ("host=p connect_timeout=2s", "without a unit"),

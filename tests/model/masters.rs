@@ -244,7 +244,7 @@ fn copies_are_compared_only_between_groups_that_share_rows() {
     let mut lab = masters(2, 1);
     for (command, why) in [
         ("diff a a", "a has one copy; name two groups"),
-        ("conflict unique a x", "there is no group x; there are a, b"),
+        ("conflict unique a x", "there is no group x; the groups are a, b"),
     ] {
         assert!(lab.command(command).is_empty());
         assert_eq!(lab.last_message(), format!("{command}: {why}"));

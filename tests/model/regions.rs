@@ -143,5 +143,5 @@ fn long_stall_names_its_cause() {
     lab.wait_ms(1_000);
     lab.wait_ms(1_000);
     assert_eq!(lab.log_count("still shutting down"), 1);
-    assert!(lab.logged("The link to s1 is slow; s2 is 80ms away. `heal` removes the fault"));
+    assert!(lab.logged("The link to s1 is slow; node s2 is 80ms away. `heal` removes the fault"));
 }

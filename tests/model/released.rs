@@ -186,6 +186,7 @@ fn recordings_keep_the_released_spelling() {
     );
     let condition: Condition = "rejoin_method(p) = rewound".parse().unwrap();
     assert_eq!(json!(condition), json!("came_back(p) = rewound"));
+    assert_eq!("strays=0".parse::<Condition>(), "unexpected_rows=0".parse());
 }
 
 /// The numbers and booleans of a JSON value, by path.

@@ -15,9 +15,19 @@ pub fn standard_name(name: &str) -> &str {
     ALIASES.iter().find(|(released, _)| *released == name).map_or(name, |(_, standard)| standard)
 }
 
+/// A command or condition with its standard name.
+pub fn standard_spelling(text: &str) -> String {
+    let (name, rest) = split_name(text);
+    format!("{}{rest}", standard_name(name))
+}
+
 /// A command or condition as recordings spell it, so that every release that reads their format can parse it.
 pub fn recorded_spelling(text: &str) -> String {
-    let (name, rest) = text.split_at(text.find([' ', '(']).unwrap_or(text.len()));
+    let (name, rest) = split_name(text);
     let released = ALIASES.iter().find(|(_, standard)| *standard == name).map_or(name, |(released, _)| released);
     format!("{released}{rest}")
+}
+
+fn split_name(text: &str) -> (&str, &str) {
+    text.split_at(text.find(|c: char| !c.is_ascii_alphanumeric() && !"_-".contains(c)).unwrap_or(text.len()))
 }

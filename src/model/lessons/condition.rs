@@ -16,7 +16,7 @@ pub use quantities::{ArgumentKind, QUANTITIES, Quantity, QuantityValue};
 pub use words::SESSION_NAME_RULE;
 pub(super) use words::log_line;
 
-use crate::model::basics::aliases::recorded_spelling;
+use crate::model::basics::aliases::{recorded_spelling, standard_spelling};
 use crate::model::basics::units;
 use crate::model::nodes::topology::GroupName;
 use crate::model::{Model, NodeName};
@@ -58,7 +58,7 @@ const COMPARISONS: [(&str, Comparison); 9] = [
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Condition {
-    /// The text, as it was written.
+    /// The text as it was written, but with the standard name of its quantity.
     pub text: String,
     #[serde(rename = "figure")]
     metric: Metric,
@@ -209,7 +209,7 @@ impl FromStr for Condition {
         if let (QuantityValue::Text(word), false) = (&value, cmp.searches()) {
             words::check_word(quantity.name, word).map_err(ConditionError)?;
         }
-        Ok(Self { text: text.trim().to_owned(), metric, cmp, value })
+        Ok(Self { text: standard_spelling(text.trim()), metric, cmp, value })
     }
 }
 

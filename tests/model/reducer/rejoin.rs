@@ -88,12 +88,12 @@ fn wal_left_by_failover_is_reported_with_external_writers() {
         lab.complete_last(OpOutput::Promoted { timeline: 2, fork: Some(Lsn(100)), names: String::new() });
         lab
     };
-    let none = "every acknowledged write of the lab's clients is on s1; s1 ";
+    let none = "every acknowledged write of the lab's clients is on s1; ";
     let others = "of the WAL that p wrote, and whatever other programs committed in it";
     for (at, programs, text) in [
-        (100 + 48 * 1024, true, format!("{none}lacks at least 48 kB {others}")),
-        (100, true, format!("{none}0 present")),
-        (100 + 48 * 1024, false, format!("{none}0 present")),
+        (100 + 48 * 1024, true, format!("{none}the primary s1 lacks at least 48 kB {others}")),
+        (100, true, format!("{none}s1 0 present")),
+        (100 + 48 * 1024, false, format!("{none}s1 0 present")),
     ] {
         let words = verified(&mut fails_over(at, programs));
         assert!(words.contains(&text), "{words}");
@@ -114,7 +114,7 @@ fn wal_left_by_failover_is_reported_with_external_writers() {
     let gone = "but no row of the writer; whatever other programs committed there is discarded, too";
     assert!(lab.last_message().ends_with(gone), "{}", lab.last_message());
     let words = verified(&mut lab);
-    assert!(words.contains(&format!("{none}lacks 50 kB {others}")), "{words}");
+    assert!(words.contains(&format!("{none}the primary s1 lacks 50 kB {others}")), "{words}");
 }
 
 /// Writes that would be discarded are reported while they still exist.
@@ -159,7 +159,7 @@ fn pointless_handover_is_rejected() {
         ("switchover p", "is already a primary"),
         ("failover", "use `switchover "),
         ("fence p", "the only primary"),
-        ("fence s1", "is no primary"),
+        ("fence s1", "is not a primary"),
         ("rejoin p", "the only running primary"),
         ("rejoin s1", "healthy standby"),
         ("follow all p", "every eligible standby already follows p"),

@@ -44,7 +44,7 @@ fn the_list_of_steps_spoils_nothing() {
     let fresh = at(&model);
     assert!(!fresh.contains("nothing returns any more"), "{fresh}");
     let asks = at(&crate::support::models::lesson_asks());
-    assert!(asks.contains("ask     What will the commits do?") && asks.contains("answer to step 4"), "{asks}");
+    assert!(asks.contains("ask     What will the commits do?") && asks.contains("answer  to step 4"), "{asks}");
     assert!(!asks.contains("hears nothing") && !asks.contains("Connected, but silent"), "{asks}");
 }
 
