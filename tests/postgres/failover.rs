@@ -173,7 +173,8 @@ async fn an_election_waits_for_enough_answers<R: Runtime>(mut harness: Harness<R
     assert_eq!(harness.psql("s2", "SELECT pg_is_in_recovery()").await, "t", "no node is promoted meanwhile");
     // A primary that returns meanwhile isn't killed, and remains the primary.
     harness.command("start p").await;
-    until_logged(&mut harness, "p is back: no failover").await;
+    harness.until_true("a cancelled election", |m| last_handover(m).cancelled).await;
+    assert_eq!(harness.model().primary, Some(name("p")));
     harness.until_true("the first probe", |m| first_probe(m, "p")).await;
     wait_for_writes(&mut harness, 100).await;
     harness.command("kill p").await;
@@ -256,7 +257,8 @@ async fn without_fencing_two_primaries_remain<R: Runtime>(mut harness: Harness<R
     assert_eq!(last_handover(harness.model()).failed, None, "{}", harness.journal());
     let now = harness.model().primary.clone().unwrap();
     assert_ne!(now, name("p"));
-    until_logged(&mut harness, &format!("p is a primary too, alongside {now}")).await;
+    harness.until_true("p as a second primary", |m| m.split_brain().is_some_and(|all| all.contains(&&name("p")))).await;
+    assert_eq!(harness.model().primary, Some(now.clone()));
     for node in ["p", now.as_str()] {
         assert_eq!(harness.psql(node, "SELECT pg_is_in_recovery()").await, "f");
     }

@@ -19,6 +19,20 @@ fn fenced(effects: &[Effect]) -> Option<NodeName> {
     }
 }
 
+/// The last failover, away from p, was cancelled, and this node is the primary.
+#[track_caller]
+fn assert_cancelled(lab: &Lab, node: &str) {
+    let handover = lab.model.groups[0].handovers.last().unwrap();
+    assert!(handover.cancelled && handover.old == Some(name("p")), "{handover:?}");
+    assert_eq!(lab.model.first().primary, Some(name(node)));
+}
+
+/// Whether a failover began because all standbys had lost p.
+fn failed_over_as_cut_off(lab: &Lab) -> bool {
+    let cut_off = HandoverKind::Failover(FailoverCause::CutOff);
+    lab.model.groups[0].handovers.iter().any(|h| h.kind == cut_off && h.old == Some(name("p")))
+}
+
 #[test]
 fn a_refused_primary_is_fenced_and_the_most_advanced_takes_over() {
     let mut lab = watched("FIRST 1 (s1, s2)", "auto-failover on timeout 3s");
@@ -285,7 +299,7 @@ fn manual_promotion_ends_a_waiting_election() {
     lab.done(id + 1, Ok(OpOutput::Promoted { timeline: 2, fork: None, names: String::new() }));
     let effects = asked_both(&mut lab, id, 120);
     assert!(actions(&effects).is_empty(), "{effects:?}");
-    assert_eq!(lab.last_message(), "s2 has become the primary meanwhile: no failover");
+    assert_cancelled(&lab, "s2");
     assert!(lab.model.shared.ops.is_empty() && lab.model.first().primary == Some(name("s2")));
     // One that failed leaves the election as it was.
     let (mut lab, id) = waits_for_s1("auto-failover on timeout 3s");
@@ -338,7 +352,8 @@ fn a_loss_may_be_allowed_while_the_election_waits() {
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
     refuses(&mut lab);
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::StandbysPolled(vec![])));
-    assert!(lab.logged("the election waits for s1, s2") && !lab.logged("continues without them"));
+    assert_eq!(lab.model.first().waiting_election().unwrap().waits_for, ["s1", "s2"]);
+    assert!(!lab.logged("continues without them"));
 }
 
 #[test]
@@ -352,7 +367,7 @@ fn primary_returning_during_the_election_stays_primary() {
     lab.observe("p", primary("ANY 1 (s1, s2)", &BOTH, 0));
     let effects = asked_s2(&mut lab, id);
     assert!(actions(&effects).is_empty(), "{effects:?}");
-    assert_eq!(lab.last_message(), "p is back: no failover");
+    assert_cancelled(&lab, "p");
     lab.done(id + 1, Ok(OpOutput::Plain));
     assert!(lab.model.shared.ops.is_empty() && lab.model.first().primary == Some(name("p")));
     // A last refusal in flight is nothing new; that it dies again is.
@@ -381,7 +396,7 @@ fn a_cut_off_primary_is_back_when_a_standby_hears_it() {
         lab.wait_ms(50);
         probe(&mut lab, 200 + step, 100);
     }
-    assert!(lab.logged("p answers, but all standbys have lost contact with it"), "{}", lab.last_message());
+    assert!(failed_over_as_cut_off(&lab), "{}", lab.last_message());
     let id = lab.model.shared.next_op - 1;
     let waits = |lab: &mut Lab| matches!(actions(&asked_s2(lab, id))[..], [Action::PollStandbys { after_ms: 250, .. }]);
     assert!(waits(&mut lab));
@@ -392,7 +407,7 @@ fn a_cut_off_primary_is_back_when_a_standby_hears_it() {
     assert!(waits(&mut lab), "nor are other orders");
     probe(&mut lab, 310, 310);
     assert!(actions(&asked_s2(&mut lab, id)).is_empty());
-    assert_eq!(lab.last_message(), "p is back: no failover");
+    assert_cancelled(&lab, "p");
 }
 
 /// Standbys that receive nothing imply that p is cut off, unless they couldn't stream from a healthy p either.
@@ -420,6 +435,6 @@ fn broken_standbys_are_no_evidence_against_the_primary() {
                 lab.msg(Msg::Probed(name(node), Probe::Answered { role, wal: Lsn(wal), streams: false }));
             }
         }
-        assert_eq!(lab.logged("p answers, but all standbys have lost contact with it"), fails_over, "{forked} {lost}");
+        assert_eq!(failed_over_as_cut_off(&lab), fails_over, "{forked} {lost}");
     }
 }
