@@ -60,7 +60,7 @@ fn unknown(name: &str, vars: &Vars) -> String {
     match nearest(name, names.iter().copied()) {
         Some(near) => format!("there is no variable `{name:.30}`; did you mean `{near}`?"),
         None if names.is_empty() => format!("there is no variable `{name:.30}`; define it in [vars]"),
-        None => format!("there is no variable `{name:.30}`; the variables are {}", names.join(", ")),
+        None => format!("there is no variable `{name:.30}`; defined: {}", names.join(", ")),
     }
 }
 

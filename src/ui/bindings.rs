@@ -160,7 +160,7 @@ pub const TABLE: &[KeyBinding] = &[
     Navigation.row(&[Key::Esc], "back", Navigate(back)).help("back out: window, zoom, selection"),
     Navigation
         .row(&[C('J')], "steps", Open(|m, v| Ok(Box::new(StepsWindow::new(m, v)))))
-        .help("the exact SQL, file lines and engine calls behind the last action"),
+        .help("the exact SQL, file lines and Docker calls behind the last action"),
     Navigation
         .row(&[C('y')], "copy", Send(copy))
         .help("copy the lesson's SQL, else the steps behind the selected journal entry or the last action"),

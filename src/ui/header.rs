@@ -228,7 +228,7 @@ fn state(model: Model, view: &View, width: usize) -> Vec<Span<'static>> {
     let mut spans = vec![Span::raw(" ")];
     if let Some(free) = model.shared.disk_free.filter(|_| model.shared.disk_low) {
         let (free, floor) = (metrics::bytes(free), metrics::bytes(model.shared.disk_floor));
-        let text = format!("▲ disk: {free} free, less than {floor}: the writer is paused");
+        let text = format!("▲ disk: {free} free, less than {floor}: writer paused");
         spans.extend([badge(&text, theme.badge_bad), Span::raw(" ")]);
     }
     if let Some(text) = split_brain(model).or_else(|| election(model)) {

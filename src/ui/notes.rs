@@ -107,7 +107,7 @@ impl Notes {
             part("class", &class.clock(now));
         }
         part("shown", self.shows.as_deref().unwrap_or_default());
-        part("room", &self.audience.join("\n"));
+        part("class", &self.audience.join("\n"));
         part("now", &format!("{} ({})", self.now, self.state));
         part("text", &self.text);
         part("note", self.note.as_deref().unwrap_or_default());

@@ -157,7 +157,7 @@ fn draw(buf: &mut Buffer, menu: &StartMenu, theme: &Theme) {
     entries(buf, list, menu, theme);
     let lines = menu.notes.iter().flat_map(|(t, text)| note(*t, text, inner.width, widgets::tone(theme, *t)));
     widgets::lines(buf, notes_area, lines);
-    let keys = [("↑↓", "select"), ("0-9", "type a number"), ("Enter", "open"), ("?", "help"), ("q", "quit")];
+    let keys = [("↑↓", "select"), ("0-9", "number"), ("Enter", "open"), ("?", "help"), ("q", "quit")];
     let spans = keys.into_iter().flat_map(|(key, word)| [Span::styled(key, theme.key), span!(theme.dim; " {word}   ")]);
     widgets::line(buf, widgets::last_row(inner), spans.collect::<Line>());
 }

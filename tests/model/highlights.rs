@@ -168,7 +168,7 @@ fn large_print_shows_the_essentials() {
     model.groups[0].verification.as_mut().unwrap().unread.clear();
     assert_eq!(reported(&mut model, 4), "7 ACKNOWLEDGED WRITES ARE LOST");
     for size in [(80, 24), (120, 35), (160, 45)] {
-        assert_snapshot!(format!("room_asks_{}x{}", size.0, size.1), picture(&models::lesson_asks(), &large(), size));
-        assert_snapshot!(format!("room_lost_{}x{}", size.0, size.1), picture(&model, &large(), size));
+        assert_snapshot!(format!("large_asks_{}x{}", size.0, size.1), picture(&models::lesson_asks(), &large(), size));
+        assert_snapshot!(format!("large_lost_{}x{}", size.0, size.1), picture(&model, &large(), size));
     }
 }

@@ -55,18 +55,18 @@ const FAULTS: [&[&str]; 5] = [
 ];
 
 async fn run(major: u32, seed: u64) {
-    let mut dice = fastrand::Rng::with_seed(seed);
+    let mut rng = fastrand::Rng::with_seed(seed);
     let writer = WriterPlan { rate: Rate::PerSecond(60), ..WriterPlan::default() };
     let Some(mut harness) = Harness::in_docker(major, Topology::with_primaries(2, 0), writer).await else { return };
-    let rows = dice.u32(3..30);
-    let policy = dice.choice(["off", "last-writer", "first-writer"]).unwrap();
+    let rows = rng.u32(3..30);
+    let policy = rng.choice(["off", "last-writer", "first-writer"]).unwrap();
     println!("seed {seed}: conflict policy {policy}, {rows} rows");
     harness.command(&format!("conflict-policy {policy}")).await;
     for group in ["a", "b"] {
         harness.command(&format!("mix 10/75/15 over {rows} rows by {group}")).await;
     }
     for _ in 0..3 {
-        let fault = dice.choice(FAULTS).unwrap();
+        let fault = rng.choice(FAULTS).unwrap();
         for command in fault {
             harness.command(command).await;
             let past = harness.model().shared.now;

@@ -116,7 +116,7 @@ impl CommandHandler for C {
             Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) => {
                 match (&model.shared.platform.direct_links, [there, back].into_iter().find(|f| !f.state.is_healthy())) {
                     (Some(why), _) => {
-                        Err(format!("a conflict needs a brief link cut, and links are direct here: {why}"))
+                        Err(format!("`conflict` must cut a link briefly, but these links are direct, without a relay: {why}"))
                     }
                     (None, Some(subscription)) => Err(format!(
                         "{} receives nothing from {} now, so no conflict would occur; `resolve {a} {b} keep {a}` fixes an earlier conflict",

@@ -178,7 +178,7 @@ impl CommandHandler for C {
                 )
             }
             (Self::Leave(group), _) => {
-                (Tone::Warn, format!("{group} sends nothing to others any more, and gets nothing from them"))
+                (Tone::Warn, format!("{group} no longer publishes or subscribes"))
             }
             (Self::ConflictPolicy(policy), _) => {
                 (Tone::Good, describe_policy(*policy, subscribed_primaries(model).len()).to_owned())
@@ -237,7 +237,7 @@ impl C {
                 let own = |plan: &&Subscription| [&plan.from, &plan.to].contains(&group);
                 let own: Vec<Subscription> = model.shared.subscriptions.iter().filter(own).cloned().collect();
                 if own.is_empty() {
-                    return Err(format!("{group} sends nothing to others and gets nothing from them"));
+                    return Err(format!("{group} neither publishes nor subscribes"));
                 }
                 own
             }
@@ -273,7 +273,7 @@ fn group_exists(model: Model, group: &GroupName) -> Admission {
 fn validate_reconnect(model: Model) -> Admission {
     require_stable_topology(model)?;
     if model.resolved_subscriptions().is_empty() {
-        return Err("this group sends nothing to others and gets nothing from them".to_owned());
+        return Err("this primary neither publishes nor subscribes".to_owned());
     }
     require_primary(model.primary_node())
 }

@@ -100,7 +100,7 @@ fn report_crash(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
         return;
     }
     let text = format!(
-        "a server process of {name} was killed: PostgreSQL ends all its sessions and recovers. Clients are told to \
+        "a server process of {name} was killed: PostgreSQL ends all its sessions and recovers. Clients are warned to \
          expect a rollback, but what was flushed is committed"
     );
     model.log(Actor::Lab, Tone::Bad, text);

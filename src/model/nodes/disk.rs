@@ -25,7 +25,7 @@ pub fn record_free_space(lab: &mut Lab, free: Option<u64>) -> Vec<Effect> {
     if !lab.shared.disk_low && free < lab.shared.disk_floor {
         lab.shared.disk_low = true;
         let text = format!(
-            "only {left} are free on the disk of the nodes' data, less than the floor of {floor}: the writer is held. \
+            "only {left} are free on the disk of the nodes' data, less than the floor of {floor}: the writer is paused. \
              Free disk space, or remove slots and nodes that keep WAL; it resumes automatically"
         );
         lab.shared.announce(Actor::Lab, Tone::Bad, text, Vec::new());

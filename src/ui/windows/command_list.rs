@@ -54,7 +54,7 @@ impl CommandList {
             let text = if measured { format!("◀ {command} ▶") } else { format!("  {command}") };
             let style = if why.is_some() { theme.dim } else { theme.key };
             let (note, style_of_note) = why.as_deref().map_or((*help, theme.dim), |why| (why, theme.warn));
-            let cells = [Cell::new(28, &text, style), Cell::new(area.width.saturating_sub(33), note, style_of_note)];
+            let cells = [Cell::new(31, &text, style), Cell::new(area.width.saturating_sub(36), note, style_of_note)];
             widgets::choice(buf, widgets::below(area, i as u16), here, &cells, theme);
         }
     }

@@ -78,7 +78,7 @@ impl Window for ConfirmWindow {
             Confirmation::Run(command) => (format!("{command}?"), consequence(model, command)),
             Confirmation::Next(next) => (format!("Lesson {next} now?"), "This lesson isn't over. Its lab is removed.".to_owned()),
             Confirmation::Quit if model.shared.stage != LabStage::Live => ("Quit?".to_owned(), "The lab is not up. Everything created so far is removed.".to_owned()),
-            Confirmation::Quit => ("Quit?".to_owned(), "What should happen to the servers? Kept servers keep running without replab. Their links become direct. The last lines say how to connect to them and how to remove them.".to_owned()),
+            Confirmation::Quit => ("Quit?".to_owned(), "What should happen to the servers? Kept servers continue to run without replab. Their links become direct. The last lines say how to connect to them and how to remove them.".to_owned()),
         };
         let foot = "↑↓ select   Enter confirms   Esc cancels";
         let lines = prose::wrap(&text, Style::new(), 60.min(usize::from(buf.area.width).saturating_sub(6)));

@@ -118,7 +118,7 @@ fn state(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Line<'static>
             && away.is_empty()
             && *a != LinkEnd::Client
             && *b != LinkEnd::Client;
-        let carried = if has_sidecar { " A sidecar container relays it." } else { "" };
+        let carried = if has_sidecar { " A sidecar container relays this link." } else { "" };
         return Line::raw(format!("{away}The link is healthy.{carried}"));
     }
     Line::styled(format!("{away}{}", faults.join("   ")), theme.bad)

@@ -14,7 +14,7 @@ use crate::ui::windows::command_list::{CommandChoice, CommandList};
 const CONFLICTS: [(ConflictKind, &str); 6] = [
     (ConflictKind::UpdateUpdate, "both change one row"),
     (ConflictKind::InsertInsert, "both insert a row with the same key"),
-    (ConflictKind::UpdateDelete, "one changes a row, the other deletes it"),
+    (ConflictKind::UpdateDelete, "one updates a row, one deletes it"),
     (ConflictKind::DeleteDelete, "both delete one row"),
     (ConflictKind::Unique, "one value twice in a unique column"),
     (ConflictKind::ThreeUpdates, "the first writes before and after"),
@@ -23,7 +23,7 @@ const CONFLICTS: [(ConflictKind, &str); 6] = [
 const POLICIES: [(ConflictPolicy, &str); 4] = [
     (ConflictPolicy::LastWriter, "the later write wins"),
     (ConflictPolicy::FirstWriter, "the earlier write wins"),
-    (ConflictPolicy::Owners, "only the group that created a row changes it"),
+    (ConflictPolicy::Owners, "only a row's creator changes it"),
     (ConflictPolicy::Off, "PostgreSQL's default behaviour"),
 ];
 
@@ -61,7 +61,7 @@ impl SharedRowsWindow {
             (skip.into(), "skip the change that can't be applied"),
         ];
         choices.extend(CONFLICTS.map(|(conflict, what)| (SharedRowsCommand::Conflict(conflict, sides()).into(), what)));
-        choices.push((SharedRowsCommand::Contend(sides()).into(), "both change the same rows for two seconds"));
+        choices.push((SharedRowsCommand::Contend(sides()).into(), "both change the same rows for 2 s"));
         choices.extend(POLICIES.map(|(policy, what)| (SubscriptionCommand::ConflictPolicy(policy).into(), what)));
         choices
     }

@@ -60,7 +60,7 @@ impl Window for StepsWindow {
         let steps = model.shared.journal.steps_for(n);
         if steps.is_empty() {
             let is_running = model.shared.ops.values().any(|op| op.entry == Some(n));
-            let none = "This involved no SQL, file change or engine call.";
+            let none = "This action needed no SQL, file change or Docker call.";
             let later = "The steps are shown here when the command has ended.";
             lines.push(Line::styled(if is_running { later } else { none }, theme.dim));
         } else {
@@ -92,7 +92,7 @@ fn manual_steps_note(steps: &[ExactStep], model: Model) -> &'static str {
     if steps.iter().any(|step| matches!(step, ExactStep::RealWorld(_))) {
         "The lab's own relays did this. Between real servers, the commands in parentheses do the same."
     } else if model.shared.has_shell_commands() {
-        "These are the exact steps. The lab uses the Docker API. y copies SQL and engine calls as commands for a shell, and the rest as comments."
+        "These are the exact steps. The lab uses the Docker API. y copies SQL and Docker calls as commands for a shell, and the rest as comments."
     } else {
         "These are the exact steps."
     }

@@ -104,7 +104,7 @@ impl MeshCapture {
 /// A lab with a table of twenty rows on both servers.
 struct Mesh {
     harness: Harness<DockerRuntime>,
-    dice: fastrand::Rng,
+    rng: fastrand::Rng,
     table: &'static str,
     columns: u32,
 }
@@ -113,7 +113,7 @@ impl Mesh {
     async fn new(seed: u64) -> Option<Self> {
         let writer = WriterPlan { rate: Rate::PerSecond(20), ..WriterPlan::default() };
         let harness = Harness::in_docker(18, Topology::with_primaries(2, 0), writer).await?;
-        let mut mesh = Self { harness, dice: fastrand::Rng::with_seed(seed), table: "tea", columns: 0 };
+        let mut mesh = Self { harness, rng: fastrand::Rng::with_seed(seed), table: "tea", columns: 0 };
         mesh.harness.command("ddl CREATE TABLE tea (id int PRIMARY KEY, v text)").await;
         mesh.harness.psql("a", "INSERT INTO tea SELECT g, 'first' FROM generate_series(1, 20) g").await;
         Some(mesh)
@@ -157,7 +157,7 @@ impl Mesh {
     /// Everything is reported to arrive afterwards, so a row must.
     async fn ddl(&mut self, text: &str) -> MeshCapture {
         self.harness.command(&format!("ddl {text}")).await;
-        let (id, table) = (self.dice.u32(100..1_000_000), self.table);
+        let (id, table) = (self.rng.u32(100..1_000_000), self.table);
         self.harness.psql("b", &format!("INSERT INTO {table} (id, v) VALUES ({id}, 'after')")).await;
         let there = format!("SELECT count(*) FROM {table} WHERE id = {id}");
         self.harness.until_psql("a", &there, "1").await;
@@ -167,21 +167,21 @@ impl Mesh {
     /// Changes the same rows on both servers during a cut.
     async fn diverge(&mut self) {
         self.harness.command("cut a b").await;
-        for (node, last) in [("a", self.dice.u32(1..20)), ("b", self.dice.u32(1..20))] {
+        for (node, last) in [("a", self.rng.u32(1..20)), ("b", self.rng.u32(1..20))] {
             self.harness.psql(node, &format!("UPDATE {} SET v = 'of {node}' WHERE id <= {last}", self.table)).await;
         }
         self.harness.command("heal").await;
     }
 
     async fn resolve(&mut self) -> MeshCapture {
-        let keep = ["a", "b"][self.dice.usize(0..2)];
+        let keep = ["a", "b"][self.rng.usize(0..2)];
         let rows = self.server(keep).await.rows;
         self.harness.command(&format!("resolve a b keep {keep} {}", self.table)).await;
         self.capture(LastAction::Kept(rows)).await
     }
 
     async fn random_action(&mut self) -> MeshCapture {
-        match self.dice.u32(0..5) {
+        match self.rng.u32(0..5) {
             0 => {
                 self.columns += 1;
                 self.ddl(&format!("ALTER TABLE {} ADD COLUMN c{} int DEFAULT 7", self.table, self.columns)).await

@@ -57,9 +57,9 @@ pub async fn play(backend: Backend, seed: u64, rounds: u32) -> Option<OracleStat
 }
 
 async fn on<R: Runtime>(mut harness: Harness<R>, seed: u64, rounds: u32) -> OracleStats {
-    let dice = XorShiftRng::seed_from_u64(seed ^ 0x6e65_7421);
+    let rng = XorShiftRng::seed_from_u64(seed ^ 0x6e65_7421);
     let program = Application::start(&mut harness);
-    let mut net = OracleRun { harness, program, dice, tally: OracleStats::default(), seed, ordered: BTreeSet::new() };
+    let mut net = OracleRun { harness, program, rng, tally: OracleStats::default(), seed, ordered: BTreeSet::new() };
     let chaos = Chaos::new(seed, Vec::new());
     for number in 1..=rounds {
         net.round(&chaos, number).await;
@@ -116,7 +116,7 @@ struct OracleRun<R: Runtime> {
     harness: Harness<R>,
     /// Writes rows of its own all the while.
     program: Application,
-    dice: XorShiftRng,
+    rng: XorShiftRng,
     tally: OracleStats,
     seed: u64,
     /// Nodes whose replay was paused by command since the last full recovery.
@@ -166,14 +166,14 @@ impl<R: Runtime> OracleRun<R> {
 
     /// Clients read by any route.
     async fn reads(&mut self) {
-        let route = ROUTES[self.dice.next_u32() as usize % ROUTES.len()];
+        let route = ROUTES[self.rng.next_u32() as usize % ROUTES.len()];
         let captured = readers::capture(&mut self.harness, route).await;
         self.tally.read += captured.evaluated();
         self.record_findings(captured.findings(), &captured);
     }
 
     fn chance(&mut self, percent: u32) -> bool {
-        self.dice.next_u32() % 100 < percent
+        self.rng.next_u32() % 100 < percent
     }
 
     /// Now and then one that names the primary too, as one writes it to keep it over handovers.
@@ -262,7 +262,7 @@ impl<R: Runtime> OracleRun<R> {
 
     /// Any part of that time.
     async fn pass_some(&mut self, ms: u64) {
-        let part = u64::from(self.dice.next_u32()) % (ms + 1);
+        let part = u64::from(self.rng.next_u32()) % (ms + 1);
         self.pass(part).await;
     }
 

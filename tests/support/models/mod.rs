@@ -428,7 +428,7 @@ pub fn slots() -> Lab {
     model.groups[0].writer.pulse = WriterPulse { interval_us: 250_000, connected: 8, ..WriterPulse::default() };
     fill_ledger(&mut model, ACKED, 0, 0);
     history(&mut model, 42.4, false);
-    let low = "only 700.0 MB are free on the disk of the nodes' data, less than the floor of 1.0 GB: the writer is held. Free disk space, \
+    let low = "only 700.0 MB are free on the disk of the nodes' data, less than the floor of 1.0 GB: the writer is paused. Free disk space, \
                or remove slots and nodes that keep WAL; it resumes automatically";
     log(&mut model, 150.0, Actor::Lab, Tone::Bad, low, &[]);
     model

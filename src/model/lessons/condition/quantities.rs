@@ -178,7 +178,7 @@ quantities! {
     "sync_state" Node Text "@ in the rule: #" "async, potential, sync or quorum" => |m, n| text(m.standby_status(n).sync_state.map(SyncState::word));
     "replay_lag" Node Bytes "@ is # behind" "bytes that replay is behind the upstream" => |m, n| count(m.standby_status(n).behind);
     "replay_age" Node Time "@ is behind by a time of #" "time that replay is behind the upstream" => |m, n| number(m.standby_status(n).lag_us.map(|us| us as f64 / 1e3));
-    "sender_gives_up" Node Time "the upstream of @ gives up on it in #" "time until its upstream gives up on the silent standby (wal_sender_timeout)" => |m, n| count(m.sender_countdown(n).and_then(|c| c.left_ms()));
+    "sender_gives_up" Node Time "the WAL sender of @ times out in #" "time until its upstream gives up on the silent standby (wal_sender_timeout)" => |m, n| count(m.sender_countdown(n).and_then(|c| c.left_ms()));
     "receiver_gives_up" Node Time "@ gives up on its upstream in #" "time until the standby gives up on its silent upstream (wal_receiver_timeout)" => |m, n| count(m.receiver_countdown(n).and_then(|c| c.left_ms()));
     "slot_status" Node Text "slot of @: #" "wal_status of its slot on its upstream: reserved, extended, unreserved or lost" => |m, n| text(slot(m, n).and_then(|s| s.row.wal_status).map(WalStatus::word));
     "slot_kept" Node Bytes "the slot of @ keeps # of WAL" "WAL that its slot on its upstream holds back" => |m, n| count(slot(m, n).and_then(|s| s.kept()));
@@ -232,7 +232,7 @@ quantities! {
     "client_messages" Node Count "messages between the clients and @: #" "protocol messages over the clients' link, while a relay carries it" => |m, n| count(clients(m, n).and_then(|t| Some(t.up.messages? + t.down.messages?)));
     "round_trips" Node Count "round trips between the clients and @: #" "round trips over the clients' link, while a relay carries it" => |m, n| count(clients(m, n).map(|t| t.round_trips));
     "disk_free" Lab Bytes "free disk: #" "bytes free where the nodes' data is" => |m| count(m.shared.disk_free);
-    "writer_held" Lab Text "the writer is held: #" "yes while the writer is held because the disk is low" => |m| yes_no(m.shared.disk_low);
+    "writer_held" Lab Text "the writer is paused for low disk: #" "yes while the writer is paused because the disk is low" => |m| yes_no(m.shared.disk_low);
     "longest_wait" Lab Time "longest wait of a commit: #" "how long the commit that waits longest has waited for a standby" => |m| number(serving(m).map(|_| m.waiting().iter().map(|w| w.age_us).max().unwrap_or(0) as f64 / 1e3));
     "slowest" Lab Time "slowest commit: #" "the longest commit latency, over the last pulse" => |m| micros(m.writer.pulse.max_us);
     "rows" Node Count "rows of the writer on @: #" "rows of the writer that the node had at the last verify" => |m, n| count(tally(m, n).map(|t| t.rows));
@@ -249,12 +249,12 @@ quantities! {
     "streaming_subscriptions" Lab Count "groups whose writes arrive: #" "other groups whose writes arrive here" => |m| count(m.incoming().filter(|subscription| subscription.state == SubscriptionState::Streaming).count() as u64);
     "subscription_lag" Lab Time "the newest write from elsewhere is # old" "how old the newest is that has arrived, of the group whose writes come latest" => |m| micros(m.incoming().map(|subscription| subscription.age_us).max_by_key(|age| age.unwrap_or(u64::MAX)).flatten());
     "not_arrived" Lab Count "writes not arrived: #" "acknowledged writes of other groups that had not arrived here at the last verify" => |m| incoming(m, |subscription| subscription.missing.map(|(_, n)| n));
-    "copies" Lab Text "state of the two copies: #" "converged, diverged or unknown (changes are in transit), at the last conflict, diff or resolve" => |m| text(m.shared.copies.as_ref().map(|(_, copies)| copies.word()));
+    "copies" Lab Text "state of the two copies: #" "converged, diverged or unknown (changes are in transit), as of the last `conflict`, `diff` or `resolve` command" => |m| text(m.shared.copies.as_ref().map(|(_, copies)| copies.word()));
     "overwritten" Lab Count "changes to shared rows that lost a conflict here: #" "changes to shared rows that lost a conflict here, at the last verify" => |m| count(m.verification.as_ref().and_then(|v| v.written.as_ref()).map(|all| all.iter().map(|of| of.lost).sum::<u64>()));
     "apply_errors" Lab Count "errors while applying: #" "errors that PostgreSQL counted while it applied what other groups write, a lost connection among them" => |m| incoming(m, |subscription| Some(subscription.errors));
     "conflicts" Lab Count "conflicts that PostgreSQL counted: #" "all that PostgreSQL 18 and later counts as conflicts with changes from other groups: each attempt at a duplicate key, `no_row` and `origin_differs`" => |m| incoming(m, |subscription| subscription.conflicts);
     "no_row" Lab Count "changes whose row was not there: #" "changes from other groups that PostgreSQL 18 and later skipped, because their row was not there" => |m| incoming(m, |subscription| subscription.no_row);
-    "origin_differs" Lab Count "changes of rows that another server had written last: #" "changes from other groups to a row that another server had written last; their writer may have seen that (counted by PostgreSQL 18 and later)" => |m| incoming(m, |subscription| subscription.origin_differs);
+    "origin_differs" Lab Count "applied changes to rows of another origin: #" "changes from other groups to a row that another server had written last; their writer may have seen that (counted by PostgreSQL 18 and later)" => |m| incoming(m, |subscription| subscription.origin_differs);
     "reads" Lab Count "reads: #" "reads since the readers were asked last" => |m| reads(m, |t| t.reads);
     "stale_reads" Lab Count "stale reads: #" "reads that lacked an acknowledged write that the primary has, since the readers were asked last" => |m| reads(m, |t| t.stale);
     "own_missing" Lab Count "reads that lacked the client's own write: #" "stale reads whose client had made the missing write itself" => |m| reads(m, |t| t.own);
