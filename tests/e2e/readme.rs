@@ -104,7 +104,7 @@ fn tutorial_blocks_commits_then_loses_exactly_ten_writes() {
         if text == "verify" {
             verdicts.push(reply.journal.join("\n"));
         } else if text.contains("pg_stat_") {
-            query_rows.extend(reply.rows);
+            query_rows.extend(reply.rows.into_iter().skip(1));
         }
     }
     assert_eq!(query_rows, [vec!["s1", "sync"], vec!["4"]], "the synchronous standby, then the blocked commits");

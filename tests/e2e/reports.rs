@@ -231,7 +231,7 @@ const FULL_REPORT: &str = r#"{
     }],
     "rejoins": [{
         "node": "p", "at_ms": 195000, "road": "rewound", "detour": null, "fork": "0/3000148", "end": "0/30001A0",
-        "discarded": {"1": [[4, 4]]}
+        "thrown_away": {"1": [[4, 4]]}
     }],
     "read_at_ms": 199000,
     "nodes": [{"node": "s2", "rows": 0, "present": 0, "missing": 0, "unreadable": "refused"}],

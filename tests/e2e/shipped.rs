@@ -30,12 +30,12 @@ fn shipped_recordings_are_listed_and_printed_without_a_runtime() {
     let first = replab(&env, &["replay"]);
     let text = output_text(&first);
     assert!(
-        first.status.success() && text.contains("no recordings of your own yet: showing the built-in recording of 01"),
+        first.status.success() && text.contains("no recordings yet: showing the built-in recording of 01"),
         "{text}"
     );
     let unknown = replab(&env, &["replay", "02"]);
     assert!(
-        unknown.status.code() == Some(2) && output_text(&unknown).contains("recordings of 01, 07, 23"),
+        unknown.status.code() == Some(2) && output_text(&unknown).contains("built-in recordings are 01, 07, 23"),
         "{unknown:?}"
     );
 }

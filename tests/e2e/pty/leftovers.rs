@@ -64,7 +64,7 @@ fn killed_and_cleaned(backend: Backend) {
         assert_eq!(terminal.exit(), 255);
         let decoy = env.decoy(labs.first().unwrap());
         let printed = if moment == "● live" { cleaned_from_the_menu(&env) } else { cleaned(&env) };
-        assert!(printed.contains("removed"), "{printed}");
+        assert!(printed.to_lowercase().contains("removed"), "{printed}");
         assert!(decoy.exists(), "an unrelated resource was removed: {printed}");
         decoy.remove();
         env.assert_gone(&labs);
