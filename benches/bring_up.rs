@@ -201,7 +201,7 @@ impl Processes {
         let key = TemplateKey::load_or_create(&dirs.cache)?;
         let mut backend = Self { programs, dirs, key, template: PathBuf::new() };
         backend.ours(1).await?;
-        let template = clean::leftovers(&backend.dirs).into_iter().find(|one| one.kind == "template");
+        let template = clean::list_leftovers(&backend.dirs).into_iter().find(|one| one.kind == "template");
         backend.template =
             Path::new(&template.ok_or_else(|| BenchError::from("no template was made"))?.id).join("data");
         Ok(backend)
@@ -209,8 +209,9 @@ impl Processes {
 
     /// One startup; its servers are killed, its files stay.
     async fn ours(&self, standbys: u32) -> Run<StartupTimes> {
-        let runtime = ProcessRuntime::new(owner::current(owner::new_lab_id()), &self.dirs, self.programs.clone())?;
-        let topology = Topology::primary_with(standbys);
+        let runtime =
+            ProcessRuntime::new(owner::this_process_as_owner(owner::new_lab_id()), &self.dirs, self.programs.clone())?;
+        let topology = Topology::primary_with_standbys(standbys);
         let (took, lab) = drive(runtime, &self.key, &topology).await?;
         lab.shutdown.cancel();
         let gone = join_all(topology.nodes.iter().map(|node| lab.runtime.kill(&node.name))).await;
@@ -231,7 +232,7 @@ impl Containers {
     /// Makes the template by a first startup, if this user hasn't one.
     async fn new(dir: &Path) -> Run<Self> {
         let (engine, image) = docker::engine_and_image().await?;
-        let key = match replab::app::paths::dirs() {
+        let key = match replab::app::paths::xdg_base_dirs() {
             Ok(dirs) => TemplateKey::load_or_create(&dirs.cache)?,
             Err(_) => TemplateKey::load_or_create(dir)?,
         };
@@ -243,15 +244,15 @@ impl Containers {
 
     /// One startup, and the template's image.
     async fn ours(&self, standbys: u32) -> Run<(StartupTimes, String)> {
-        self.lab(&Topology::primary_with(standbys)).await
+        self.lab(&Topology::primary_with_standbys(standbys)).await
     }
 
     async fn lab(&self, topology: &Topology) -> Run<(StartupTimes, String)> {
-        let owner = owner::current(owner::new_lab_id());
+        let owner = owner::this_process_as_owner(owner::new_lab_id());
         let runtime = DockerRuntime::new(owner, self.engine.clone(), self.image.clone());
         let (took, lab) = drive(runtime, &self.key, topology).await?;
-        let template = lab.runtime.template_image().ok_or_else(|| BenchError::from("no template was made"))?;
-        replab::drive::close(&lab).await.map_err(|why| BenchError::from(why.to_string()))?;
+        let template = lab.runtime.template_image_id().ok_or_else(|| BenchError::from("no template was made"))?;
+        replab::drive::tear_down_lab(&lab).await.map_err(|why| BenchError::from(why.to_string()))?;
         Ok((took, template))
     }
 }

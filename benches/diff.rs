@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crate::common::{Bench, BenchError, Goal, Run, docker, ms, processes};
 use futures_util::future::try_join_all;
 use replab::app::session::{LabSession, TICK};
-use replab::model::commands::{Command, Origin, Rate};
+use replab::model::commands::{Command, CommandOrigin, Rate};
 use replab::model::lab::messages::{LabConfig, Msg, WriterPlan};
 use replab::model::nodes::topology::Topology;
 use replab::model::{LabStage, Model};
@@ -41,7 +41,7 @@ async fn diff(bench: &mut Bench) -> Run<()> {
     let dir = processes::work_dir()?;
     let (engine, image) = docker::engine_and_image().await?;
     let lab = owner::new_lab_id();
-    let runtime = DockerRuntime::new(owner::current(lab.clone()), engine, image);
+    let runtime = DockerRuntime::new(owner::this_process_as_owner(lab.clone()), engine, image);
     let opening = LabConfig {
         runtime: "docker".to_owned(),
         lab,
@@ -156,7 +156,7 @@ async fn command(lab: &mut Lab, text: &str) -> Run<()> {
     until(lab, "both sides to be heard", |m| m.shared.subscription_status.iter().all(|flow| flow.state.is_healthy()))
         .await?;
     let command: Command = text.parse().map_err(|_| "no command")?;
-    lab.submit(command, Origin::User);
+    lab.submit(command, CommandOrigin::User);
     until(lab, text, |m| m.shared.ops.is_empty()).await
 }
 
@@ -196,13 +196,13 @@ async fn compare(lab: &mut Lab) -> Run<()> {
 /// Processes messages until the condition holds.
 async fn until(lab: &mut Lab, what: &str, so: impl Fn(Model) -> bool) -> Run<()> {
     let (end, mut clock) = (Instant::now() + LIMIT, interval(TICK));
-    while !so(lab.lab.first()) {
+    while !so(lab.lab.first_group()) {
         if Instant::now() >= end {
             return Err(format!("timed out waiting for {what}").into());
         }
         tokio::select! {
-            _ = lab.next() => {}
-            _ = clock.tick() => lab.handle(Msg::Tick),
+            _ = lab.handle_next_messages() => {}
+            _ = clock.tick() => lab.handle_message(Msg::Tick),
         }
     }
     Ok(())

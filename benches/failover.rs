@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use crate::common::{Bench, BenchError, Goal, Run, ms, processes};
 use replab::app::session::{LabSession, TICK};
-use replab::model::commands::{Command, LabCommand, Origin, Rate, WorkloadCommand};
+use replab::model::commands::{Command, CommandOrigin, LabCommand, Rate, WorkloadCommand};
 use replab::model::lab::messages::{LabConfig, Msg, WriterPlan};
 use replab::model::nodes::topology::Topology;
 use replab::model::{LabStage, Model, NodeName};
@@ -89,14 +89,14 @@ fn name(text: &str) -> NodeName {
 /// Processes messages until the condition holds.
 async fn until(lab: &mut Lab, what: &str, so: impl Fn(Model) -> bool) -> Run<()> {
     let (end, mut clock) = (Instant::now() + LIMIT, interval(TICK));
-    while !so(lab.lab.first()) {
+    while !so(lab.lab.first_group()) {
         if Instant::now() >= end {
             let last = lab.lab.shared.journal.entries().next_back().map(|e| e.text.clone()).unwrap_or_default();
             return Err(format!("timed out waiting for {what}; last: {last}").into());
         }
         tokio::select! {
-            _ = lab.next() => {}
-            _ = clock.tick() => lab.handle(Msg::Tick),
+            _ = lab.handle_next_messages() => {}
+            _ = clock.tick() => lab.handle_message(Msg::Tick),
         }
     }
     Ok(())
@@ -120,12 +120,13 @@ impl Fixture {
     /// A primary with two standbys that stream, and writes that continue.
     async fn lab(&self) -> Run<Lab> {
         let lab = owner::new_lab_id();
-        let runtime = ProcessRuntime::new(owner::current(lab.clone()), &self.dirs, self.programs.clone())?;
+        let runtime =
+            ProcessRuntime::new(owner::this_process_as_owner(lab.clone()), &self.dirs, self.programs.clone())?;
         let opening = LabConfig {
             runtime: "process".to_owned(),
             lab,
             source: String::new(),
-            topology: Topology::primary_with(2),
+            topology: Topology::primary_with_standbys(2),
             script: None,
             read_only: false,
             disk_floor: 0,
@@ -141,12 +142,12 @@ impl Fixture {
     async fn ours(&self, faults: &[&str]) -> Run<(f64, f64)> {
         let mut lab = self.lab().await?;
         let command = |text: &str| text.parse::<Command>().map_err(|why| BenchError::from(why.to_string()));
-        lab.submit(command(&format!("auto-failover on timeout {}s", TIMEOUT.as_secs()))?, Origin::User);
-        let probed = |m: Model| m.nodes.iter().all(|n| m.detector.last_good(&n.name).is_some());
+        lab.submit(command(&format!("auto-failover on timeout {}s", TIMEOUT.as_secs()))?, CommandOrigin::User);
+        let probed = |m: Model| m.nodes.iter().all(|n| m.detector.last_answered_at(&n.name).is_some());
         until(&mut lab, "the first probes", probed).await?;
         let began = Instant::now();
         for fault in faults {
-            lab.submit(command(fault)?, Origin::User);
+            lab.submit(command(fault)?, CommandOrigin::User);
         }
         until(&mut lab, "the first write", |m| m.handovers.last().is_some_and(|h| h.acked.is_some())).await?;
         let acked = ms(began);
@@ -154,12 +155,12 @@ impl Fixture {
         let all = ms(began).max(acked);
         let all = lab
             .lab
-            .first()
+            .first_group()
             .handovers
             .last()
             .and_then(|h| h.repointed.zip(Some(h.started_at)))
             .map_or(all, |(to, from)| to.0.saturating_sub(from.0) as f64 / 1e3);
-        if let Some(h) = lab.lab.first().handovers.last() {
+        if let Some(h) = lab.lab.first_group().handovers.last() {
             let moments =
                 [Some(h.started_at), h.detected, h.elected, h.promoted, h.acked].map(Option::unwrap_or_default);
             let part = |n: usize| moments[n + 1].0.saturating_sub(moments[n].0) as f64 / 1e3;
@@ -186,8 +187,8 @@ impl Fixture {
     /// The lower bound.
     async fn script(&self, turn: u32) -> Run<(f64, f64)> {
         let mut lab = self.lab().await?;
-        lab.submit(WorkloadCommand::Pause.into(), Origin::User);
-        lab.submit(LabCommand::Heartbeat(false).into(), Origin::User);
+        lab.submit(WorkloadCommand::Pause.into(), CommandOrigin::User);
+        lab.submit(LabCommand::Heartbeat(false).into(), CommandOrigin::User);
         until(&mut lab, "no write in flight", |m| m.ledger.counts().pending == 0).await?;
         let (s1, s2) = (Standby::of(&lab, "s1").await?, Standby::of(&lab, "s2").await?);
         s1.client.execute("SELECT pg_create_physical_replication_slot('s2', true)", &[]).await?;

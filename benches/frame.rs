@@ -56,7 +56,7 @@ fn measure(bench: &Bench, mut model: Lab) -> Run<[Vec<f64>; 2]> {
     let view = View { size: SIZE, ..View::new(ColourMode::Full, Shade::Dark) };
     let mut values = [Vec::new(), Vec::new()];
     for frame in 0..WARM + bench.rounds(FRAMES) {
-        let messages = messages(model.first(), frame as u64);
+        let messages = messages(model.first_group(), frame as u64);
         let began = Instant::now();
         let at = Stamp(model.shared.now.0 + FRAME_US);
         for msg in messages {

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use crate::common::{Bench, BenchError, Goal, Run};
 use crate::pgserver::{Lab, TestServer};
 use replab::model::lab::messages::Msg;
-use replab::workload::{ReadPlan, ReaderPool, WriterConfig, Writers, forward, forward_reads};
+use replab::workload::{
+    ReadPlan, ReaderPool, WriterConfig, Writers, spawn_read_metrics_forwarder, spawn_write_event_forwarder,
+};
 use tokio::sync::mpsc;
 
 const ROUNDS: usize = 11;
@@ -30,9 +32,14 @@ async fn readers(bench: &mut Bench) -> Run<()> {
     let p = lab.primary("p", &[]).await;
     pgbench(&p, &["-i", "-q"]).await?;
     let (out, mut inbox) = mpsc::channel(INBOX);
-    let (events, _) = forward(out.clone(), 0);
+    let (events, _) = spawn_write_event_forwarder(out.clone(), 0);
     let writers = Writers::spawn(lab.passwords.writer.clone(), 1, events)?;
-    writers.set(WriterConfig { target: Some(p.address), clients: 4, rate: Some(WRITES), ..WriterConfig::default() });
+    writers.set_plan(WriterConfig {
+        target: Some(p.address),
+        clients: 4,
+        rate: Some(WRITES),
+        ..WriterConfig::default()
+    });
     for clients in CLIENTS {
         let case = format!("x{clients}");
         if !bench.wants(&case) {
@@ -49,9 +56,9 @@ async fn readers(bench: &mut Bench) -> Run<()> {
                         printed.lines().find_map(|line| line.strip_prefix("tps = ")?.split(' ').next()?.parse().ok());
                     return rate.ok_or_else(|| BenchError::from(format!("pgbench: {printed}")));
                 }
-                let (values, _) = forward_reads(out.clone(), 0);
-                let readers = ReaderPool::spawn(lab.passwords.writer.clone(), writers.acked(), values)?;
-                readers.set(ReadPlan { clients, servers: vec![("p".parse()?, p.address)], ..ReadPlan::default() });
+                let (values, _) = spawn_read_metrics_forwarder(out.clone(), 0);
+                let readers = ReaderPool::spawn(lab.passwords.writer.clone(), writers.acked_writes(), values)?;
+                readers.set_plan(ReadPlan { clients, servers: vec![("p".parse()?, p.address)], ..ReadPlan::default() });
                 let rate = counted(&mut inbox).await;
                 readers.stop().await;
                 rate

@@ -48,13 +48,13 @@ pub fn run() -> ExitCode {
 }
 
 async fn relay(bench: &mut Bench) -> Run<()> {
-    let topology = Topology::primary_with(3);
+    let topology = Topology::primary_with_standbys(3);
     let dir = processes::work_dir()?;
     let dirs = Dirs { cache: dir.path().join("cache"), state: dir.path().join("state") };
     if wanted(bench, "process") {
         let key = TemplateKey::load_or_create(&dirs.cache)?;
         let programs = Programs::find(None, None)?;
-        let runtime = ProcessRuntime::new(owner::current(owner::new_lab_id()), &dirs, programs)?;
+        let runtime = ProcessRuntime::new(owner::this_process_as_owner(owner::new_lab_id()), &dirs, programs)?;
         let lab = drive(runtime, &key, &topology).await?.1;
         let target = lab.runtime.control_address(&name("p")).await?;
         measure(bench, "process", lab, target).await?;
@@ -63,7 +63,7 @@ async fn relay(bench: &mut Bench) -> Run<()> {
         return Ok(());
     }
     let (engine, image) = docker::engine_and_image().await?;
-    let key = match replab::app::paths::dirs() {
+    let key = match replab::app::paths::xdg_base_dirs() {
         Ok(dirs) => TemplateKey::load_or_create(&dirs.cache)?,
         Err(_) => TemplateKey::load_or_create(dir.path())?,
     };
@@ -78,7 +78,7 @@ async fn relay(bench: &mut Bench) -> Run<()> {
         let lab = drive(runtime, &key, &topology).await?.1;
         stream(bench, &engine, &image, &lab).await?;
         // The writers bypass the sidecar: only the path between the nodes is measured.
-        let DialTarget::Sidecar(_, target) = lab.runtime.peer_address(&name("p")).await? else {
+        let DialTarget::Sidecar(_, target) = lab.runtime.relay_dial_target(&name("p")).await? else {
             return Err(BenchError::from("the relays don't run in a sidecar"));
         };
         measure(bench, "sidecar", lab, target).await?;
@@ -125,14 +125,14 @@ async fn stream(bench: &mut Bench, engine: &Engine, image: &Image, lab: &Context
 
 /// Startup of a primary and two standbys, with host relays and with sidecar relays.
 async fn up(bench: &mut Bench, engine: &Engine, image: &Image, key: &TemplateKey) -> Run<()> {
-    let (rounds, topology) = (bench.rounds(ROUNDS), Topology::primary_with(2));
+    let (rounds, topology) = (bench.rounds(ROUNDS), Topology::primary_with_standbys(2));
     let [on_host, in_sidecar] = bench
         .alternate::<2>(rounds, async |side| {
             let began = Instant::now();
             let runtime = sidecar::runtime(engine, image, [RelayMode::Auto, RelayMode::Sidecar][side]).await?;
             let lab = drive(runtime, key, &topology).await?.1;
             let took = began.elapsed().as_secs_f64() * 1e3;
-            replab::drive::close(&lab).await?;
+            replab::drive::tear_down_lab(&lab).await?;
             Ok(took)
         })
         .await?;
@@ -165,7 +165,7 @@ async fn measure<R: Runtime>(bench: &mut Bench, backend: &str, lab: Arc<Context<
     let p = name("p");
     let direct = lab.runtime.direct_address(&p).await?;
     bypass_relay(&lab, &name("s1"), &direct).await?;
-    let control = lab.control(&p)?;
+    let control = lab.control_connection(&p)?;
     // A standby in a container would have to reach this host: the bare forwarder serves processes only.
     let bare = backend == "process";
     if bare {
@@ -184,7 +184,7 @@ async fn measure<R: Runtime>(bench: &mut Bench, backend: &str, lab: Arc<Context<
                 if side == 2 && !bare {
                     return Ok(f64::NAN);
                 }
-                control.set_rule(["FIRST 1 (s1)", "FIRST 1 (s2)", "FIRST 1 (s3)"][side]).await?;
+                control.set_sync_standby_names(["FIRST 1 (s1)", "FIRST 1 (s2)", "FIRST 1 (s3)"][side]).await?;
                 control.checkpoint().await?;
                 first_client += 100;
                 let plan = WriterConfig { target: Some(target), clients, ..WriterConfig::default() };
@@ -201,16 +201,16 @@ async fn measure<R: Runtime>(bench: &mut Bench, backend: &str, lab: Arc<Context<
     if backend == "docker" {
         endpoints(bench, &lab, target).await?;
     }
-    Ok(replab::drive::close(&lab).await?)
+    Ok(replab::drive::tear_down_lab(&lab).await?)
 }
 
 /// The same for programs that aren't the lab's own: by the address that follows the primary, against the server's own address.
 async fn endpoints<R: Runtime>(bench: &mut Bench, lab: &Context<R>, target: SocketAddr) -> Run<()> {
     let parts = RoleHolders { primary: Some(name("p")), standby: None };
-    let all = lab.addresses(&parts).await?;
+    let all = lab.ensure_endpoint_addresses(&parts).await?;
     let (_, follows) = all.iter().find(|(endpoint, _)| *endpoint == Endpoint::Primary).expect("the primary's address");
-    let control = lab.control(&name("p"))?;
-    control.set_rule("").await?;
+    let control = lab.control_connection(&name("p"))?;
+    control.set_sync_standby_names("").await?;
     let mut first_client = 1_000_000;
     for clients in CLIENTS {
         let case = format!("docker endpoint x{clients}");
@@ -261,10 +261,10 @@ fn forward(mut from: TcpStream, mut to: TcpStream) -> io::Result<()> {
 
 /// Makes a standby bypass its relay and stream from this address.
 async fn bypass_relay<R: Runtime>(lab: &Context<R>, standby: &NodeName, (host, port): &(String, u16)) -> Run<()> {
-    let passfile = lab.runtime.path(standby, &NodePath::Private(PASSFILE.to_owned()));
+    let passfile = lab.runtime.server_side_path(standby, &NodePath::Private(PASSFILE.to_owned()));
     let from = Upstream::with_slot(host.clone(), *port, standby);
     let conninfo = conf::primary_conninfo(standby, &from, &passfile);
-    let control = lab.control(standby)?;
+    let control = lab.control_connection(standby)?;
     control.alter_system("primary_conninfo", Some(&conninfo)).await?;
     let (wanted, end) = (format!("{host}:{port}"), Instant::now() + RESTREAM_TIMEOUT);
     loop {
@@ -284,7 +284,7 @@ async fn commit_time<R: Runtime>(lab: &Context<R>, plan: WriterConfig, first_cli
     let (tx, events) = mpsc::channel(64);
     let clients = f64::from(plan.clients);
     let writers = Writers::spawn(lab.passwords.writer.clone(), first_client, tx)?;
-    writers.set(plan);
+    writers.set_plan(plan);
     let (text, mut acked) = watch::channel(0_u64);
     let counting = tokio::spawn(count(events, text));
     acked.wait_for(|count| *count > 0).await?;

@@ -58,7 +58,7 @@ async fn scrub(bench: &mut Bench) -> Run<()> {
 
 /// Jumps to moments all over a recording, from one to the next in no order; the slowest, in milliseconds.
 fn jumps(bench: &Bench, case: &str, recorder: &Recorder) -> Run<f64> {
-    let (end, mut player) = (recorder.index.end().0, RecordingPlayer::default());
+    let (end, mut player) = (recorder.index.last_message_at().0, RecordingPlayer::default());
     let mut values = Vec::new();
     for turn in 0..bench.rounds(JUMPS) as u64 {
         // The golden ratio's multiples lie everywhere.

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use crate::common::{Bench, BenchError, Goal, Run, Spread, cpu, processes, program};
 use crate::pgserver::{Lab, TestServer};
-use replab::observe::every;
+use replab::observe::skipping_interval;
 use replab::pg::Control;
 use replab::workload::{WriterConfig, WriterEvent, Writers};
 use rustix::process::{Pid, Signal, kill_process};
@@ -138,7 +138,7 @@ async fn sample(p: &TestServer) -> Run<f64> {
 }
 
 async fn keep_sampling(control: Control, stop: CancellationToken, samples: Arc<AtomicU64>) {
-    let mut clock = every(EVERY);
+    let mut clock = skipping_interval(EVERY);
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -154,7 +154,7 @@ async fn keep_sampling(control: Control, stop: CancellationToken, samples: Arc<A
 async fn throughput(bench: &mut Bench, case: &str, lab: &Lab, nodes: &[TestServer; 3]) -> Run<()> {
     let (tx, mut events) = mpsc::channel(16);
     let writers = Writers::spawn(lab.passwords.writer.clone(), 1, tx)?;
-    writers.set(WriterConfig { target: Some(nodes[0].address), clients: WRITERS, ..WriterConfig::default() });
+    writers.set_plan(WriterConfig { target: Some(nodes[0].address), clients: WRITERS, ..WriterConfig::default() });
     let acked = Arc::new(AtomicU64::new(0));
     let counted = Arc::clone(&acked);
     let counting = tokio::spawn(async move {

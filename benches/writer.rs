@@ -12,7 +12,7 @@ use crate::pgserver::{Lab, TestServer};
 use replab::model::lab::messages::{LabConfig, Msg, WriterPlan as Wanted};
 use replab::model::nodes::topology::Topology;
 use replab::model::{self, Stamp, update};
-use replab::workload::{WriterConfig, Writers, forward};
+use replab::workload::{WriterConfig, Writers, spawn_write_event_forwarder};
 use tokio::sync::{mpsc, watch};
 
 const ROUNDS: usize = 11;
@@ -43,7 +43,7 @@ async fn writer(bench: &mut Bench) -> Run<()> {
     let (_s1, _s2) = (lab.standby("s1", p.address.port()).await, lab.standby("s2", p.address.port()).await);
     let mut first_client = 1;
     for (label, rule, level) in LEVELS {
-        p.control.set_rule(rule).await?;
+        p.control.set_sync_standby_names(rule).await?;
         for clients in CLIENTS {
             let case = format!("{label} x{clients}");
             if !bench.wants(&case) {
@@ -91,11 +91,11 @@ async fn ours(lab: &Lab, p: &TestServer, clients: u32, level: &str, first_client
     let (out, inbox) = mpsc::channel(INBOX);
     let (acked_tx, mut acked) = watch::channel(0);
     let ledger_task = tokio::spawn(update_ledger(inbox, acked_tx));
-    let (events, _) = forward(out, 0);
+    let (events, _) = spawn_write_event_forwarder(out, 0);
     let writers = Writers::spawn(lab.passwords.writer.clone(), first_client, events)?;
     let payload_bytes = PAYLOAD_BYTES;
     let (target, level) = (Some(p.address), level.parse().map_err(|()| "no commit level")?);
-    writers.set(WriterConfig { target, clients, level, payload_bytes, ..WriterConfig::default() });
+    writers.set_plan(WriterConfig { target, clients, level, payload_bytes, ..WriterConfig::default() });
     acked.wait_for(|count| *count > 0).await?;
     let (began, before) = (Instant::now(), *acked.borrow());
     tokio::time::sleep(SPAN).await;
@@ -104,7 +104,7 @@ async fn ours(lab: &Lab, p: &TestServer, clients: u32, level: &str, first_client
     let (count, span) = (*acked.borrow() - before, began.elapsed());
     writers.stop().await;
     let model = ledger_task.await?;
-    let ledger = &model.first().ledger;
+    let ledger = &model.first_group().ledger;
     let counts = ledger.counts();
     if !ledger.is_consistent() || counts.acked + counts.unknown != counts.tried {
         return Err(format!("the ledger is inconsistent: {counts:?}").into());
@@ -121,7 +121,7 @@ async fn update_ledger(mut inbox: mpsc::Receiver<Msg>, acked_tx: watch::Sender<u
         lab: "00000000".to_owned(),
         runtime: "process".to_owned(),
         source: String::new(),
-        topology: Topology::primary_with(2),
+        topology: Topology::primary_with_standbys(2),
         script: None,
         read_only: false,
         writer: Wanted::default(),
@@ -129,7 +129,7 @@ async fn update_ledger(mut inbox: mpsc::Receiver<Msg>, acked_tx: watch::Sender<u
     update(&mut model, Stamp(0), Msg::Open(Box::new(opening)));
     while let Some(msg) = inbox.recv().await {
         update(&mut model, Stamp(u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX)), msg);
-        let acked = model.first().ledger.counts().acked;
+        let acked = model.first_group().ledger.counts().acked;
         acked_tx.send_if_modified(|text| std::mem::replace(text, acked) != acked);
     }
     model

@@ -55,7 +55,7 @@ pub use socket::Reply;
 
 /// Runs the program and returns its exit code.
 pub fn main() -> ExitCode {
-    panics::install();
+    panics::install_panic_hook_and_logger();
     let cli = match parse_command_line() {
         Ok(cli) => cli,
         Err(parse_error) => return print_parse_error(&parse_error).into(),
@@ -76,7 +76,7 @@ pub fn main() -> ExitCode {
 
 /// An option without effect only gets a warning, because released scripts may pass it.
 fn parse_command_line() -> Result<Cli, clap::Error> {
-    let matches = crate::cli::definition().try_get_matches()?;
+    let matches = crate::cli::build_clap_command().try_get_matches()?;
     if let Some(warning) = crate::cli::unused_options_warning(&matches) {
         drop(print::print_message(&warning));
     }
@@ -110,8 +110,15 @@ async fn run(cli: Cli) -> Result<u8> {
     let common = &cli.common;
     let verb = match cli.command {
         Some(verb) => verb,
-        None if on_terminal() => return start_screen(common, &Classroom::default()).await,
-        None => return open(common, LabSpec::lesson(common, "01")?, &RunMode::from_args(common, true)).await,
+        None if is_interactive_terminal() => return run_start_screen(common, &Classroom::default()).await,
+        None => {
+            return open_lab_then_start_screen(
+                common,
+                LabSpec::lesson(common, "01")?,
+                &RunMode::from_args(common, true),
+            )
+            .await;
+        }
     };
     match verb {
         CliCommand::Up { standbys, masters, standbys_each, topology, headless, reports, keep } => {
@@ -119,11 +126,13 @@ async fn run(cli: Cli) -> Result<u8> {
                 Some(masters) => Topology::with_primaries(masters.into(), standbys_each.into()),
                 None => resolve_topology(topology.as_deref(), standbys)?,
             });
-            open(common, spec, &RunMode { reports, keep, ..RunMode::from_args(common, headless) }).await
+            open_lab_then_start_screen(common, spec, &RunMode { reports, keep, ..RunMode::from_args(common, headless) })
+                .await
         }
         CliCommand::Play { lesson, solution, headless, reports, keep } => {
             let spec = LabSpec::lesson_with_solution(common, &lesson, solution)?;
-            open(common, spec, &RunMode { reports, keep, ..RunMode::from_args(common, headless) }).await
+            open_lab_then_start_screen(common, spec, &RunMode { reports, keep, ..RunMode::from_args(common, headless) })
+                .await
         }
         CliCommand::Class { lessons, length, headless } => class::run(common, &lessons, length, headless).await,
         CliCommand::Course { dir, lessons, from } => course::run(common, &dir, &lessons, from.as_deref()).await,
@@ -143,19 +152,19 @@ async fn run(cli: Cli) -> Result<u8> {
         CliCommand::Exam(args) => exam::run(common, args).await,
         CliCommand::Chaos(args) => chaos::run(common, args).await,
         CliCommand::Do { argv, .. } if argv == ["help"] => {
-            Ok(print::print(&crate::cli::lab_commands()).map(|()| exit::OK)?)
+            Ok(print::print(&crate::cli::lab_commands_help()).map(|()| exit::OK)?)
         }
         CliCommand::Do { argv: words, lab } => send::run(common, lab.as_deref(), words.join(" ")).await,
-        CliCommand::Env { lab } => run::env(common, lab.as_deref()).await,
+        CliCommand::Env { lab } => run::print_env_exports(common, lab.as_deref()).await,
         CliCommand::Run { fresh: true, standbys, topology, argv: words, .. } => {
             let spec = LabSpec::for_program(resolve_topology(topology.as_deref(), standbys)?, Purpose::Program(words));
-            open(common, spec, &RunMode::silent()).await
+            open_lab_then_start_screen(common, spec, &RunMode::silent()).await
         }
         CliCommand::Run { lab, argv: words, .. } => run::run(common, lab.as_deref(), &words).await,
-        CliCommand::Psql { node, lab } => run::psql(lab.as_deref(), node.as_deref()).await,
-        CliCommand::Notes { lab } => notes::notes(common, lab.as_deref()).await,
+        CliCommand::Psql { node, lab } => run::run_psql(lab.as_deref(), node.as_deref()).await,
+        CliCommand::Notes { lab } => notes::run_notes_command(common, lab.as_deref()).await,
         CliCommand::Check { files } => check::run(common, &files),
-        CliCommand::Schema => print::print_json(&scenario::schema()).map(|()| exit::OK),
+        CliCommand::Schema => print::print_json(&scenario::lesson_json_schema()).map(|()| exit::OK),
         CliCommand::List { recordings: true, .. } => list::list_recordings(common),
         CliCommand::List { progress, .. } => list::list_lessons(common, progress),
         CliCommand::Doctor => doctor::run(common).await,
@@ -163,29 +172,33 @@ async fn run(cli: Cli) -> Result<u8> {
         CliCommand::Image { command: ImageCommand::Build } => doctor::build_image(common).await,
         CliCommand::Image { command: ImageCommand::List } => doctor::list_images(common).await,
         CliCommand::Completions { shell } => man::print_completions(shell),
-        CliCommand::Man => man::print_page(),
+        CliCommand::Man => man::print_man_page(),
         CliCommand::Relay => Ok(exit::OK),
     }
 }
 
 /// Loads the topology from `file`, or defaults to one primary with `standbys` standbys.
 fn resolve_topology(file: Option<&Path>, standbys: u32) -> Result<Topology, LoadError> {
-    file.map_or_else(|| Ok(Topology::primary_with(standbys)), scenario::load_topology)
+    file.map_or_else(|| Ok(Topology::primary_with_standbys(standbys)), scenario::load_topology)
 }
 
-fn on_terminal() -> bool {
+fn is_interactive_terminal() -> bool {
     let dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
-    std::io::stdout().is_terminal() && std::io::stdin().is_terminal() && !dumb && tty::has_size()
+    std::io::stdout().is_terminal() && std::io::stdin().is_terminal() && !dumb && tty::terminal_has_nonzero_size()
 }
 
 /// Opens what is chosen on the start screen until the user leaves it. Errors are shown there.
-async fn start_screen(common: &GlobalOptions, classroom: &Classroom) -> Result<u8> {
+async fn run_start_screen(common: &GlobalOptions, classroom: &Classroom) -> Result<u8> {
     let mode = RunMode { classroom: classroom.clone(), ..RunMode::from_args(common, false) };
     let mut notices = Vec::new();
     loop {
-        let menu = list::menu(common, std::mem::take(&mut notices)).await?;
-        let Some(chosen) = terminal::choose(common, menu, &mut signals::shutdown()).await? else { return Ok(exit::OK) };
-        match open_chosen(common, chosen, &mode, &mut notices).await {
+        let menu = list::build_start_menu(common, std::mem::take(&mut notices)).await?;
+        let Some(chosen) =
+            terminal::choose_from_start_menu(common, menu, &mut signals::install_shutdown_handlers()).await?
+        else {
+            return Ok(exit::OK);
+        };
+        match open_menu_target(common, chosen, &mode, &mut notices).await {
             Ok((_, NextScreen::Start)) => {}
             Ok((code, _)) => return Ok(code),
             Err(why) if why.is::<EarlyExit>() => return Err(why),
@@ -195,21 +208,23 @@ async fn start_screen(common: &GlobalOptions, classroom: &Classroom) -> Result<u
 }
 
 /// `news` collects the notices that the start screen shows afterwards.
-async fn open_chosen(
+async fn open_menu_target(
     common: &GlobalOptions,
     chosen: MenuTarget,
     mode: &RunMode,
     notices: &mut Vec<(Tone, String)>,
 ) -> Result<LabOutcome> {
     match chosen {
-        MenuTarget::Sandbox => open_in_sequence(common, LabSpec::sandbox(Topology::primary_with(2)), mode).await,
-        MenuTarget::Lesson(name) => open_in_sequence(common, LabSpec::lesson(common, &name)?, mode).await,
+        MenuTarget::Sandbox => {
+            open_labs_in_sequence(common, LabSpec::sandbox(Topology::primary_with_standbys(2)), mode).await
+        }
+        MenuTarget::Lesson(name) => open_labs_in_sequence(common, LabSpec::lesson(common, &name)?, mode).await,
         MenuTarget::Recording(path) => {
             let code = replay::run(common, Some(path), mode).await?;
             Ok((code, if code == exit::OK { NextScreen::Start } else { NextScreen::Nothing }))
         }
         MenuTarget::Leftovers => {
-            common.require_writable("removing leftovers deletes their data")?;
+            common.refuse_if_read_only("removing leftovers deletes their data")?;
             let quiet = GlobalOptions { quiet: true, ..common.clone() };
             notices.push(match clean::run(&quiet, &CleanArgs::default()).await {
                 Ok(exit::OK) => (Tone::Good, "Removed the leftovers of earlier labs.".to_owned()),
@@ -229,17 +244,17 @@ enum NextScreen {
 /// A lab's exit code, and what the user wants to open next.
 type LabOutcome = (u8, NextScreen);
 
-async fn open(common: &GlobalOptions, spec: LabSpec, mode: &RunMode) -> Result<u8> {
-    match open_in_sequence(common, spec, mode).await? {
-        (_, NextScreen::Start) => start_screen(common, &mode.classroom).await,
+async fn open_lab_then_start_screen(common: &GlobalOptions, spec: LabSpec, mode: &RunMode) -> Result<u8> {
+    match open_labs_in_sequence(common, spec, mode).await? {
+        (_, NextScreen::Start) => run_start_screen(common, &mode.classroom).await,
         (code, _) => Ok(code),
     }
 }
 
 /// Opens a lab, and then each next lesson that the user asks for.
-async fn open_in_sequence(common: &GlobalOptions, mut spec: LabSpec, mode: &RunMode) -> Result<LabOutcome> {
+async fn open_labs_in_sequence(common: &GlobalOptions, mut spec: LabSpec, mode: &RunMode) -> Result<LabOutcome> {
     loop {
-        let (code, after) = open_one(common, spec, mode).await?;
+        let (code, after) = open_and_run_lab(common, spec, mode).await?;
         let (next, command) = match &after {
             NextScreen::Nothing => return Ok((code, after)),
             NextScreen::Lesson(next) => (Some(next), format!("replab play {}", next.split('-').next().unwrap_or(next))),
@@ -255,16 +270,16 @@ async fn open_in_sequence(common: &GlobalOptions, mut spec: LabSpec, mode: &RunM
 }
 
 /// Finds a runtime, opens the lab there, and shows it until it ends.
-async fn open_one(common: &GlobalOptions, mut spec: LabSpec, mode: &RunMode) -> Result<LabOutcome> {
+async fn open_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mode: &RunMode) -> Result<LabOutcome> {
     spec.topology.settings.extend(common.settings.iter().cloned());
     setup::validate_settings(&spec.topology)?;
-    if let Some(address) = mode.classroom.start(common).await.map_err(UsageError)? {
+    if let Some(address) = mode.classroom.apply_share_and_join_options(common).await.map_err(UsageError)? {
         print::print_message(&address)?;
     }
-    let (mut ended, probes) = (signals::shutdown(), TaskTracker::new());
+    let (mut ended, probes) = (signals::install_shutdown_handlers(), TaskTracker::new());
     let shown = async {
-        let found = setup::find(common, spec.needs, &probes);
-        let (runtime, info) = signals::with_probes(found, &mut ended, &probes).await?;
+        let found = setup::find_runtime(common, spec.needs, &probes);
+        let (runtime, info) = signals::run_until_shutdown_join_probes(found, &mut ended, &probes).await?;
         // Boxed: the futures of a lab are nested too deeply for the compiler.
         Box::pin(runtime.run_task(Launch { common, mode, spec, info, ended })).await
     };
@@ -286,8 +301,8 @@ impl RuntimeTask for Launch<'_> {
 
     async fn run_on<R: Runtime>(self, runtime: R) -> Result<LabOutcome> {
         let Self { common, mode, spec, info, mut ended } = self;
-        let major = versions::major_of(&runtime.postgres()).unwrap_or(POSTGRES);
-        let opening = spec.opening(common, &info, major, !mode.headless);
+        let major = versions::major_of(&runtime.postgres_version()).unwrap_or(POSTGRES);
+        let opening = spec.to_lab_config(common, &info, major, !mode.headless);
         let seed = if let Purpose::Chaos(options) = &spec.purpose { Some(options.chaos.seed) } else { None };
         let recorder = match Recorder::for_lab(common, &opening, seed) {
             Ok(recorder) => recorder,
@@ -301,7 +316,7 @@ impl RuntimeTask for Launch<'_> {
         session.classroom = mode.classroom.clone();
         // Chaos evaluates the results of its own commands, so no other program may control its lab.
         if seed.is_none()
-            && let Err(why) = paths::sockets().and_then(|dir| session.listen(&dir))
+            && let Err(why) = paths::sockets_dir().and_then(|dir| session.open_control_socket(&dir))
             && !mode.quiet
         {
             print::print_message(&format!("replab do and replab notes can't reach this lab: {why}"))?;
@@ -311,28 +326,28 @@ impl RuntimeTask for Launch<'_> {
                 (Purpose::Chaos(options), _) => {
                     return Ok((chaos::play(session, &options, mode, &mut ended).await?, NextScreen::Nothing));
                 }
-                (Purpose::Exam(exam), _) => ended = exam.start(session.lab_handle(), ended),
+                (Purpose::Exam(exam), _) => ended = exam.spawn_trials(session.lab_handle(), ended),
                 (Purpose::Program(words), Some(primary)) => {
-                    ended = run::run_until_exit(words, info.lab, primary.clone(), ended);
+                    ended = run::run_program_until_exit(words, info.lab, primary.clone(), ended);
                 }
                 _ => {}
             }
             if mode.headless {
-                return Ok((headless::play(session, mode, &mut ended).await?, NextScreen::Nothing));
+                return Ok((headless::run_lab_to_end(session, mode, &mut ended).await?, NextScreen::Nothing));
             }
-            on_screen(common, session, mode, &mut ended).await
+            run_lab_on_screen(common, session, mode, &mut ended).await
         };
-        print::with_queued_output(shown, signals::shutdown()).await
+        print::with_queued_output(shown, signals::install_shutdown_handlers()).await
     }
 }
 
-async fn on_screen<R: Runtime>(
+async fn run_lab_on_screen<R: Runtime>(
     common: &GlobalOptions,
     mut session: LabSession<R>,
     mode: &RunMode,
     ended: &mut ShutdownSignal,
 ) -> Result<LabOutcome> {
-    let quit = terminal::show(common, mode, &mut session, ended).await;
+    let quit = terminal::show_lab_until_quit(common, mode, &mut session, ended).await;
     let verified = headless::verify_for_reports(&mut session, mode).await;
     let report = Report::from_lab(&session.lab);
     // A user who chose to destroy the lab overrides --keep.
@@ -350,18 +365,23 @@ async fn on_screen<R: Runtime>(
 
 /// Closes the lab and writes its reports; `keep` leaves the servers of a live lab running. Call this before returning any error, so that
 /// nothing is left behind. An incomplete recording is reported as an error, but the lab is still closed.
-async fn close_lab<R: Runtime>(mut session: LabSession<R>, keep: bool, report: &Report, mode: &RunMode) -> Result<()> {
+async fn close_lab<R: Runtime>(
+    mut session: LabSession<R>,
+    keep_servers: bool,
+    report: &Report,
+    mode: &RunMode,
+) -> Result<()> {
     let (lab, recording) = (session.lab.clone(), session.recorder.as_ref().map(|recorder| recorder.path.clone()));
     let recording_error = session.recorder.take().and_then(Recorder::finish);
     let closing = async {
-        if !keep || lab.shared.stage != LabStage::Live {
+        if !keep_servers || lab.shared.stage != LabStage::Live {
             return session.close().await;
         }
-        let lines = session.keep(paths::kept_labs()?).await?;
+        let lines = session.close_keeping_servers(paths::kept_labs_dir()?).await?;
         Ok(print::print(&lines.iter().map(|line| format!("{line}\n")).collect::<String>())?)
     };
     let closed = closing.await;
-    reports::write(&mode.reports, report, &lab, || files::read(recording.as_ref()?).ok())?;
+    reports::write_lab_reports(&mode.reports, report, &lab, || files::read_regular_file(recording.as_ref()?).ok())?;
     closed?;
     recording_error.map_or(Ok(()), |why| Err(eyre!(why)))
 }

@@ -33,13 +33,13 @@ const FIRST_FAULT_DELAY_MS: (u64, u64) = (200, 600);
 const HOLD_MS: (u64, u64) = (200, 1_800);
 
 /// Adds the settings that chaos needs.
-pub fn with_settings(mut topology: Topology) -> Topology {
+pub fn with_chaos_settings(mut topology: Topology) -> Topology {
     topology.settings.extend(SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned())));
     topology
 }
 
 /// Parses a generated command.
-fn command(text: &str) -> Command {
+fn parse_generated_command(text: &str) -> Command {
     text.parse().unwrap_or_else(|e| unreachable!("`{text}` is a command: {e}"))
 }
 
@@ -53,9 +53,9 @@ pub struct NodeRoles {
 
 impl NodeRoles {
     /// The roles in this model; None without a primary.
-    pub fn of(model: Model) -> Option<Self> {
+    pub fn from_model(model: Model) -> Option<Self> {
         let primary = model.primary.clone()?;
-        let standbys = model.names().filter(|n| **n != primary).cloned().collect();
+        let standbys = model.node_names().filter(|n| **n != primary).cloned().collect();
         Some(Self { primary, standbys })
     }
 }
@@ -101,10 +101,10 @@ impl Chaos {
     }
 
     /// A round, numbered from 1. Each has its own generator, so that no round depends on what happened in another.
-    pub fn round(&self, number: u32, roles: &NodeRoles) -> Round {
+    pub fn generate_round(&self, number: u32, roles: &NodeRoles) -> Round {
         let mut rng = SeededRng::new(self.seed, number);
-        let (rule, level) = (rule(&mut rng, &roles.standbys), level(&mut rng));
-        let kinds = self.faults(&mut rng);
+        let (rule, level) = (random_sync_rule(&mut rng, &roles.standbys), random_commit_level(&mut rng));
+        let kinds = self.pick_fault_kinds(&mut rng);
         let mut actions: Vec<ChaosAction> = Vec::new();
         for kind in &kinds {
             let (low, high) = if actions.is_empty() { FIRST_FAULT_DELAY_MS } else { FAULT_GAP_MS };
@@ -119,7 +119,7 @@ impl Chaos {
     }
 
     /// At most one of them changes the primary.
-    fn faults(&self, rng: &mut SeededRng) -> Vec<&'static ChaosFaultKind> {
+    fn pick_fault_kinds(&self, rng: &mut SeededRng) -> Vec<&'static ChaosFaultKind> {
         let mut chosen: Vec<&'static ChaosFaultKind> = Vec::new();
         for _ in 0..rng.between(FAULTS_PER_ROUND.0, FAULTS_PER_ROUND.1) {
             let open: Vec<&'static ChaosFaultKind> = self
@@ -134,7 +134,7 @@ impl Chaos {
     }
 }
 
-fn rule(rng: &mut SeededRng, standbys: &[NodeName]) -> SyncRule {
+fn random_sync_rule(rng: &mut SeededRng, standbys: &[NodeName]) -> SyncRule {
     if standbys.is_empty() || rng.chance(15) {
         return SyncRule::Off;
     }
@@ -144,7 +144,7 @@ fn rule(rng: &mut SeededRng, standbys: &[NodeName]) -> SyncRule {
     if rng.chance(50) { SyncRule::First(needed, names) } else { SyncRule::Any(needed, names) }
 }
 
-fn level(rng: &mut SeededRng) -> CommitLevel {
+fn random_commit_level(rng: &mut SeededRng) -> CommitLevel {
     let all: Vec<CommitLevel> = CommitLevel::ALL.iter().chain(&WAITING_LEVELS).copied().collect();
     rng.pick(&all).copied().unwrap_or_default()
 }
@@ -165,8 +165,8 @@ mod tests {
         #[test]
         fn same_seed_gives_same_round(seed: u64, number in 1u32..500, standbys in 1usize..16) {
             let roles = roles("p", standbys);
-            let round = Chaos::new(seed, Vec::new()).round(number, &roles);
-            prop_assert_eq!(&round, &Chaos::new(seed, Vec::new()).round(number, &roles));
+            let round = Chaos::new(seed, Vec::new()).generate_round(number, &roles);
+            prop_assert_eq!(&round, &Chaos::new(seed, Vec::new()).generate_round(number, &roles));
             prop_assert!((1..=3).contains(&round.kinds.len()) && !round.actions.is_empty());
         }
 
@@ -174,7 +174,7 @@ mod tests {
         #[test]
         fn actions_parse_and_name_known_nodes(seed: u64, number in 1u32..500, standbys in 1usize..16) {
             let roles = roles("s1", standbys);
-            let round = Chaos::new(seed, Vec::new()).round(number, &roles);
+            let round = Chaos::new(seed, Vec::new()).generate_round(number, &roles);
             for action in &round.actions {
                 let text = action.command.to_string();
                 prop_assert_eq!(text.parse::<Command>(), Ok(action.command.clone()));
@@ -185,7 +185,7 @@ mod tests {
             }
             let rule = round.rule;
             prop_assert!(rule.names().iter().all(|n| roles.standbys.iter().any(|s| s.as_str() == n)), "{}", rule);
-            prop_assert!(rule.needed() as usize <= rule.names().len());
+            prop_assert!(rule.required_confirmations() as usize <= rule.names().len());
             prop_assert_eq!(format!("sync {rule}").parse::<Command>(), Ok(crate::model::commands::RuleCommand::Sync(rule).into()));
         }
 
@@ -193,7 +193,7 @@ mod tests {
         #[test]
         fn faults_follow_roles_not_names(seed: u64, number in 1u32..500) {
             let chaos = Chaos::new(seed, Vec::new());
-            let (one, other) = (chaos.round(number, &roles("p", 3)), chaos.round(number, &roles("s2", 3)));
+            let (one, other) = (chaos.generate_round(number, &roles("p", 3)), chaos.generate_round(number, &roles("s2", 3)));
             prop_assert_eq!(&one.kinds, &other.kinds);
             prop_assert_eq!(one.hold_ms, other.hold_ms);
             let shape = |r: &Round| r.actions.iter().map(|a| (a.after_ms, a.command.to_string().split(' ').next().map(str::to_owned))).collect::<Vec<_>>();
@@ -202,8 +202,8 @@ mod tests {
 
         #[test]
         fn primary_changes_at_most_once_per_round(seed: u64, number in 1u32..500) {
-            let round = Chaos::new(seed, Vec::new()).round(number, &roles("p", 3));
-            let moves = round.kinds.iter().filter(|name| ChaosFaultKind::named(name).is_some_and(|k| k.changes_primary)).count();
+            let round = Chaos::new(seed, Vec::new()).generate_round(number, &roles("p", 3));
+            let moves = round.kinds.iter().filter(|name| ChaosFaultKind::find_by_name(name).is_some_and(|k| k.changes_primary)).count();
             prop_assert!(moves <= 1, "{:?}", round.kinds);
         }
     }
@@ -213,7 +213,7 @@ mod tests {
     fn freezing_kinds_are_declared() {
         for kind in kinds::KINDS {
             let chaos = Chaos::new(1, vec![kind]);
-            let actions = (1..200).flat_map(|n| chaos.round(n, &roles("p", 3)).actions);
+            let actions = (1..200).flat_map(|n| chaos.generate_round(n, &roles("p", 3)).actions);
             let freezes = actions.into_iter().any(|action| {
                 action
                     .command
@@ -221,14 +221,14 @@ mod tests {
                     .process_effect
                     .is_some_and(|(fate, _)| fate == crate::model::commands::ProcessEffect::Freezes)
             });
-            assert_eq!(kind.freezes(), freezes, "{}", kind.name);
+            assert_eq!(kind.may_freeze_node(), freezes, "{}", kind.name);
         }
     }
 
     #[test]
     fn every_kind_rule_and_level_is_chosen() {
         let chaos = Chaos::new(1, Vec::new());
-        let rounds: Vec<Round> = (1..400).map(|n| chaos.round(n, &roles("p", 3))).collect();
+        let rounds: Vec<Round> = (1..400).map(|n| chaos.generate_round(n, &roles("p", 3))).collect();
         for kind in kinds::KINDS {
             assert!(rounds.iter().any(|r| r.kinds.contains(&kind.name)), "{} was never chosen", kind.name);
         }
@@ -242,10 +242,13 @@ mod tests {
 
     #[test]
     fn only_requested_faults_are_injected() {
-        let chaos = Chaos::new(5, vec![ChaosFaultKind::named("cut").unwrap(), ChaosFaultKind::named("slow").unwrap()]);
+        let chaos = Chaos::new(
+            5,
+            vec![ChaosFaultKind::find_by_name("cut").unwrap(), ChaosFaultKind::find_by_name("slow").unwrap()],
+        );
         assert!(chaos.kinds.iter().map(|kind| kind.name).eq(["cut", "slow"]));
         let verbs: std::collections::BTreeSet<String> = (1..100)
-            .flat_map(|n| chaos.round(n, &roles("p", 2)).actions)
+            .flat_map(|n| chaos.generate_round(n, &roles("p", 2)).actions)
             .map(|a| a.command.to_string().split(' ').next().unwrap().to_owned())
             .collect();
         assert_eq!(verbs.into_iter().collect::<Vec<_>>(), ["cut", "slow"]);

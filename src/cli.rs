@@ -15,8 +15,11 @@ mod help;
 mod values;
 
 pub use exam::{ExamArgs, ExamLimits};
-pub use help::{definition, lab_commands, unused_options_warning};
-use values::{columns_and_rows, duration, fault_kinds, report_file, setting, size, timestamp, writable};
+pub use help::{build_clap_command, lab_commands_help, unused_options_warning};
+use values::{
+    fault_kind_parser, parse_byte_size, parse_columns_and_rows, parse_duration, parse_recording_position,
+    parse_report_path, parse_setting_assignment, parse_writable_path,
+};
 
 /// Exit codes, as documented in docs/commands.md.
 pub mod exit {
@@ -82,10 +85,10 @@ pub struct GlobalOptions {
     #[arg(long, global = true)]
     pub no_fetch: bool,
     /// A PostgreSQL setting for every node; repeatable.
-    #[arg(long = "set", global = true, value_name = "NAME=VALUE", value_parser = setting)]
+    #[arg(long = "set", global = true, value_name = "NAME=VALUE", value_parser = parse_setting_assignment)]
     pub settings: Vec<(String, String)>,
     /// Pause the writer while the nodes' disk has less free space than this, e.g. 2GB; 0 disables the limit.
-    #[arg(long, global = true, value_name = "SIZE", default_value = "1GB", value_parser = size)]
+    #[arg(long, global = true, value_name = "SIZE", default_value = "1GB", value_parser = parse_byte_size)]
     pub disk_floor: u64,
     /// Record the lab into this file; otherwise the recording is saved in the state directory.
     #[arg(long, global = true, value_name = "FILE")]
@@ -118,8 +121,8 @@ pub struct GlobalOptions {
 
 impl GlobalOptions {
     /// Fails under `--read-only`. `change` says what would be changed, e.g. "price changes its lab".
-    pub fn require_writable(&self, change: &str) -> Result<(), UsageError> {
-        if self.read_only { Err(UsageError(format!("{change}: omit --read-only"))) } else { Ok(()) }
+    pub fn refuse_if_read_only(&self, change_description: &str) -> Result<(), UsageError> {
+        if self.read_only { Err(UsageError(format!("{change_description}: omit --read-only"))) } else { Ok(()) }
     }
 }
 
@@ -167,9 +170,9 @@ pub enum ThemeChoice {
 
 impl ThemeChoice {
     /// The chosen shade, or `auto` if none was chosen.
-    pub fn shade(self, auto: Shade) -> Shade {
+    pub fn shade_or(self, detected_shade: Shade) -> Shade {
         match self {
-            Self::Auto => auto,
+            Self::Auto => detected_shade,
             Self::Dark => Shade::Dark,
             Self::Light => Shade::Light,
             Self::Contrast => Shade::Contrast,
@@ -199,7 +202,7 @@ pub enum CliCommand {
         #[arg(long)]
         headless: bool,
         /// Write a report at the end: .json, .xml (JUnit), .md or .html; repeatable.
-        #[arg(long = "report", value_name = "FILE", value_parser = report_file)]
+        #[arg(long = "report", value_name = "FILE", value_parser = parse_report_path)]
         reports: Vec<PathBuf>,
         /// Leave the servers running at the end.
         #[arg(long)]
@@ -216,7 +219,7 @@ pub enum CliCommand {
         #[arg(long)]
         headless: bool,
         /// Write a report at the end: .json, .xml (JUnit), .md or .html; repeatable.
-        #[arg(long = "report", value_name = "FILE", value_parser = report_file)]
+        #[arg(long = "report", value_name = "FILE", value_parser = parse_report_path)]
         reports: Vec<PathBuf>,
         /// Leave the servers running at the end.
         #[arg(long)]
@@ -230,7 +233,7 @@ pub enum CliCommand {
         #[arg(value_name = "LESSON", default_values = ["01", "07", "08", "10", "20", "41", "51"])]
         lessons: Vec<String>,
         /// The length of the class, e.g. 90m; default: the sum of the lessons' lengths.
-        #[arg(long = "for", value_name = "TIME", value_parser = duration)]
+        #[arg(long = "for", value_name = "TIME", value_parser = parse_duration)]
         length: Option<Duration>,
         /// Print plain lines, to test the lessons before the class.
         #[arg(long)]
@@ -264,7 +267,7 @@ pub enum CliCommand {
         #[arg(long)]
         headless: bool,
         /// Write the recorded lab's report: .json, .xml (JUnit), .md or .html; repeatable.
-        #[arg(long = "report", value_name = "FILE", value_parser = report_file)]
+        #[arg(long = "report", value_name = "FILE", value_parser = parse_report_path)]
         reports: Vec<PathBuf>,
     },
     /// Export a recording as asciicast, SVG, HTML or a scenario.
@@ -395,13 +398,13 @@ pub struct ChaosArgs {
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
     /// Start new rounds for this long, e.g. 30s or 2m.
-    #[arg(long = "for", value_name = "TIME", default_value = "1m", value_parser = duration)]
+    #[arg(long = "for", value_name = "TIME", default_value = "1m", value_parser = parse_duration)]
     pub length: Duration,
     /// Only these kinds of faults, separated by commas.
-    #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = fault_kinds())]
+    #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = fault_kind_parser())]
     pub faults: Vec<&'static ChaosFaultKind>,
     /// All standbys must stream within this time after the heal, or twice that after a rebuild. Raise it on a busy machine.
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration)]
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
     pub within: Duration,
     /// Print the journal of each round, too.
     #[arg(long)]
@@ -413,10 +416,10 @@ pub struct ChaosArgs {
     #[arg(long, value_name = "N", conflicts_with_all = ["standbys", "faults", "within", "journal"], value_parser = clap::value_parser!(u8).range(2..=4))]
     pub masters: Option<u8>,
     /// Write a report at the end: .json, .xml (JUnit), .md or .html; repeatable.
-    #[arg(long = "report", value_name = "FILE", value_parser = report_file)]
+    #[arg(long = "report", value_name = "FILE", value_parser = parse_report_path)]
     pub reports: Vec<PathBuf>,
     /// Where to write a failed run as a scenario; default: ./chaos-SEED.toml.
-    #[arg(long, value_name = "FILE.toml", value_parser = writable)]
+    #[arg(long, value_name = "FILE.toml", value_parser = parse_writable_path)]
     pub write: Option<PathBuf>,
 }
 
@@ -436,7 +439,7 @@ pub struct ExportArgs {
     #[arg(long, value_name = "OUT.html", num_args = 0..=1)]
     pub page: Option<Option<PathBuf>>,
     /// The screen at this moment as SVG, e.g. 12.5s or 1m3s; repeatable.
-    #[arg(long, value_name = "AT", value_parser = timestamp)]
+    #[arg(long, value_name = "AT", value_parser = parse_recording_position)]
     pub svg: Vec<Stamp>,
     /// Combine all --svg moments into one animation; needs --out.
     #[arg(long, requires = "svg", requires = "out")]
@@ -448,7 +451,7 @@ pub struct ExportArgs {
     #[arg(long, short, value_name = "OUT.svg", requires = "svg")]
     pub out: Option<PathBuf>,
     /// Columns and rows of the screen: by default 100x30, or 80x30 for a page.
-    #[arg(long, value_name = "COLSxROWS", value_parser = columns_and_rows)]
+    #[arg(long, value_name = "COLSxROWS", value_parser = parse_columns_and_rows)]
     pub size: Option<(u16, u16)>,
 }
 
@@ -481,14 +484,14 @@ mod tests {
 
     #[test]
     fn the_definition_is_consistent() {
-        definition().debug_assert();
+        build_clap_command().debug_assert();
     }
 
     #[test]
     fn theme_defaults_to_the_terminal_background() {
         let shade = |argv: &[&str], auto| {
             let cli = Cli::try_parse_from([&["replab", "list"][..], argv].concat());
-            cli.map(|cli| cli.common.theme.shade(auto)).ok()
+            cli.map(|cli| cli.common.theme.shade_or(auto)).ok()
         };
         for auto in [Shade::Dark, Shade::Light] {
             assert_eq!((shade(&[], auto), shade(&["--theme", "auto"], auto)), (Some(auto), Some(auto)));

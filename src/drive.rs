@@ -31,13 +31,13 @@ mod workload;
 
 use context::NodeHandle;
 pub use context::{Context, Failure};
-pub use handover::probes::probe_all;
-pub use lab::close;
-pub use lab::consoles::close_all as close_sql;
-pub use lab::keep_running::keep_servers;
+pub use handover::probes::probe_nodes_periodically;
+pub use lab::consoles::close_all_sessions;
+pub use lab::keep_running::close_lab_keeping_servers;
+pub use lab::tear_down_lab;
 pub use link::endpoints::{Endpoint, RoleHolders};
-pub use link::firewall_check::watch as watch_walls;
-pub use link::{redial, spawn_traffic_reporter};
+pub use link::firewall_check::watch_for_firewalls;
+pub use link::{refresh_relay_targets, spawn_traffic_reporter};
 use member::rejoin::{self, Rejoin};
 use operation::Operation;
 use subscriptions::ddl::Ddl;
@@ -48,74 +48,80 @@ pub type Result<T, E = Failure> = std::result::Result<T, E>;
 type ActionResult = Result<OpOutput>;
 
 /// Executes one action and reports its result.
-pub async fn run<R: Runtime>(lab: Arc<Context<R>>, id: OpId, action: Action) {
+pub async fn execute_and_report_action<R: Runtime>(lab: Arc<Context<R>>, id: OpId, action: Action) {
     let op = Operation::new(&lab, id);
     let result = tokio::select! {
         done = execute(&op, &action) => done.map_err(|Failure(why)| why),
         () = lab.shutdown.cancelled() => Err("the lab is closing".to_owned()),
     };
-    lab.notify(Msg::Done(id, OpOutcome { result, steps: op.steps.take() })).await;
+    lab.send_to_model(Msg::Done(id, OpOutcome { result, steps: op.steps.take_all() })).await;
 }
 
 async fn execute(op: &Operation<impl Runtime>, action: &Action) -> ActionResult {
     match action {
-        Action::ApplyRule { node, rule, nudge } => rule::apply(op, node, rule, *nudge).await,
-        Action::CancelWaiting { node, terminate } => rule::cancel_waiting(op, node, *terminate).await,
+        Action::ApplyRule { node, rule, nudge } => rule::apply_sync_rule(op, node, rule, *nudge).await,
+        Action::CancelWaiting { node, terminate } => rule::cancel_waiting_commits(op, node, *terminate).await,
 
-        Action::Power(power, node) => node::power(op, *power, node).await,
-        Action::Set { nodes, name, value } => node::set(op, nodes, name, value).await,
-        Action::Raise { node, settings } => node::raise(op, node, settings).await,
-        Action::File { node, file, line } => node::append_line(op, node, file, line).await,
-        Action::Files(node) => node::files(op, node).await,
-        Action::Replay { node, pause } => node::replay(op, node, *pause).await,
+        Action::Power(power, node) => node::apply_power_action(op, *power, node).await,
+        Action::Set { nodes, name, value } => node::alter_setting_on_nodes(op, nodes, name, value).await,
+        Action::Raise { node, settings } => node::raise_restart_settings(op, node, settings).await,
+        Action::File { node, file, line } => node::append_config_line(op, node, file, line).await,
+        Action::Files(node) => node::read_config_file_settings(op, node).await,
+        Action::Replay { node, pause } => node::set_wal_replay_paused(op, node, *pause).await,
 
         Action::Promote(node) => handover::promotion::promote_manually(op, node).await,
         Action::PollStandbys { standbys, fence, after_ms, counts } => {
             sleep(Duration::from_millis(*after_ms)).await;
-            handover::poll_standbys::poll(op, standbys, fence.as_ref(), *counts).await
+            handover::poll_standbys::fence_and_poll_positions(op, standbys, fence.as_ref(), *counts).await
         }
-        Action::Failover { node, rule, standbys } => handover::take_over(op, node, rule.as_ref(), standbys).await,
+        Action::Failover { node, rule, standbys } => {
+            handover::promote_and_repoint_standbys(op, node, rule.as_ref(), standbys).await
+        }
         Action::Switchover { old, node, rule, standbys } => {
             handover::switch_over(op, old, node, rule.as_ref(), standbys).await
         }
 
-        Action::Follow { standby, upstream } => member::follow(op, standby, upstream).await,
-        Action::FollowAll { standbys, upstream } => member::follow_all(op, standbys, upstream).await,
+        Action::Follow { standby, upstream } => member::follow_upstream(op, standby, upstream).await,
+        Action::FollowAll { standbys, upstream } => member::make_standbys_follow(op, standbys, upstream).await,
         Action::Rejoin { node, source, method, histories, clients } => {
             rejoin::rejoin(op, Rejoin { node, source, method: *method, histories, clients }).await
         }
-        Action::Add { name, upstream } => member::add(op, name, upstream).await,
-        Action::AddFresh(name) => member::add_fresh(op, name).await,
-        Action::Remove { node, upstream } => member::remove(op, node, upstream.as_ref()).await,
+        Action::Add { name, upstream } => member::add_standby(op, name, upstream).await,
+        Action::AddFresh(name) => member::add_initdb_node(op, name).await,
+        Action::Remove { node, upstream } => member::run_remove_action(op, node, upstream.as_ref()).await,
 
         Action::Links(faults) => link::set_faults(op, faults).await,
         Action::SetRegions(regions) => region::set_distances(op, regions).await,
 
-        Action::Conflict(kind, pair) => {
-            shared_rows::conflict(op, *kind, pair).await.map(|outcome| OpOutput::ConflictMade(Box::new(outcome)))
-        }
-        Action::Contend(pair) => shared_rows::contend(op, pair).await.map(OpOutput::Contended),
-        Action::Rehearse { pair, nodes, policy } => shared_rows::rehearse(op, pair, nodes, *policy).await,
+        Action::Conflict(kind, pair) => shared_rows::provoke_conflict(op, *kind, pair)
+            .await
+            .map(|outcome| OpOutput::ConflictMade(Box::new(outcome))),
+        Action::Contend(pair) => shared_rows::write_contending_updates(op, pair).await.map(OpOutput::Contended),
+        Action::Rehearse { pair, nodes, policy } => shared_rows::rehearse_all_conflicts(op, pair, nodes, *policy).await,
         Action::Diff(pair, None) => shared_rows::diff_items(op, pair).await,
-        Action::Diff(pair, Some(table)) => shared_rows::diff::table(op, pair, table).await,
+        Action::Diff(pair, Some(table)) => shared_rows::diff::diff_table(op, pair, table).await,
         Action::Resolve { pair, keep, table: None } => shared_rows::resolve_items(op, pair, *keep).await,
-        Action::Resolve { pair, keep, table: Some(table) } => shared_rows::resolve::table(op, pair, *keep, table).await,
+        Action::Resolve { pair, keep, table: Some(table) } => {
+            shared_rows::resolve::resolve_table_differences(op, pair, *keep, table).await
+        }
 
-        Action::Join(placed, policy) => subscriptions::join(op, placed, *policy).await,
-        Action::Leave(placed) => subscriptions::leave(op, placed).await,
-        Action::Reconnect { node, placed } => subscriptions::failover::reconnect(op, node, placed).await,
+        Action::Join(placed, policy) => subscriptions::subscribe_running_groups(op, placed, *policy).await,
+        Action::Leave(placed) => subscriptions::drop_subscriptions(op, placed).await,
+        Action::Reconnect { node, placed } => subscriptions::failover::reconnect_subscriptions(op, node, placed).await,
         Action::SetConflictPolicy { nodes, policy } => subscriptions::set_conflict_policy(op, nodes, *policy).await,
-        Action::DisableOnError(placed, on) => subscriptions::disable_on_error(op, placed, *on).await,
-        Action::Skip { subscription, node, end } => subscriptions::skip(op, subscription, node, *end).await,
+        Action::DisableOnError(placed, on) => subscriptions::set_disable_on_error(op, placed, *on).await,
+        Action::Skip { subscription, node, end } => {
+            subscriptions::skip_failing_transaction(op, subscription, node, *end).await
+        }
         Action::Ddl { text, nodes, placed, lesson } => {
             Ddl { op, text, nodes, placed, lesson: *lesson }.apply_to_all().await
         }
 
-        Action::Compare(subject, bench) => compare::measure(op, *subject, bench).await,
+        Action::Compare(subject, bench) => compare::run_comparison(op, *subject, bench).await,
 
-        Action::BringUp(topology) => lab::bring_up(op, topology).await,
-        Action::Reset(topology) => lab::reset(op, topology).await,
-        Action::Verify(nodes) => lab::verify(op, nodes).await,
-        Action::Sql { sql, opens, lesson } => lab::consoles::run(op, sql, *opens, *lesson).await,
+        Action::BringUp(topology) => lab::bring_up_cluster(op, topology).await,
+        Action::Reset(topology) => lab::reset_cluster(op, topology).await,
+        Action::Verify(nodes) => lab::read_rows_for_verification(op, nodes).await,
+        Action::Sql { sql, opens, lesson } => lab::consoles::run_console_sql(op, sql, *opens, *lesson).await,
     }
 }

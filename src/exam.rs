@@ -10,7 +10,7 @@ use crate::model::work::exam::{Grade, TRIALS, Trial};
 pub mod evidence;
 
 /// The trials of a seed in their order, each with the pause before it in milliseconds. A non-empty `only` selects a subset.
-pub fn plan(seed: u64, only: &[Trial]) -> Vec<(Trial, u64)> {
+pub fn plan_trials_with_pauses(seed: u64, only: &[Trial]) -> Vec<(Trial, u64)> {
     let mut rng = SeededRng::new(seed, 0);
     let mut all = TRIALS.map(|(trial, ..)| (trial, rng.between(500, 1_500)));
     all.sort_by_cached_key(|_| rng.below(u64::MAX));
@@ -107,7 +107,7 @@ pub struct TrialMetrics {
 
 impl ExamReport {
     /// How many trials have this grade.
-    pub fn count(&self, grade: Grade) -> usize {
+    pub fn count_trials_with_grade(&self, grade: Grade) -> usize {
         self.trials.iter().filter(|trial| trial.grade == grade).count()
     }
 }

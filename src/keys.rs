@@ -12,20 +12,20 @@ use crate::model::lab::messages::Playback;
 pub const EJECT: &str = "eject";
 
 /// The directory in `eject FOLDER`; None for any other text.
-pub fn eject_argument(text: &str) -> Option<&str> {
-    argument_of(EJECT, text).filter(|dir| !dir.is_empty())
+pub fn parse_eject_directory(text: &str) -> Option<&str> {
+    argument_after_verb(EJECT, text).filter(|dir| !dir.is_empty())
 }
 
 /// The prompt keyword that shares the lab with browsers. Not a [`Command`]: lessons never open a port.
 pub const SHARE: &str = "share";
 
 /// What follows `share`, which may be nothing; None for any other text.
-pub fn share_argument(text: &str) -> Option<&str> {
-    argument_of(SHARE, text)
+pub fn parse_share_argument(text: &str) -> Option<&str> {
+    argument_after_verb(SHARE, text)
 }
 
-fn argument_of<'a>(word: &str, text: &'a str) -> Option<&'a str> {
-    text.trim().strip_prefix(word).filter(|rest| rest.is_empty() || rest.starts_with(' ')).map(str::trim)
+fn argument_after_verb<'a>(verb: &str, text: &'a str) -> Option<&'a str> {
+    text.trim().strip_prefix(verb).filter(|rest| rest.is_empty() || rest.starts_with(' ')).map(str::trim)
 }
 
 /// A terminal-independent key.

@@ -35,8 +35,8 @@ pub mod work;
 
 pub use basics::ids::{NodeName, OpId, Stamp, WriteId};
 pub use basics::lsn::Lsn;
-pub use basics::mutex::locked;
-pub use basics::text::safe_text;
+pub use basics::mutex::lock_ignoring_poison;
+pub use basics::text::escape_control_chars;
 pub use commands::operations::Op;
 pub use commands::steps::ExactStep;
 pub use lab::faults::Fault;
@@ -139,23 +139,23 @@ impl Group {
     }
 
     /// `synchronous_standby_names` of the primary, by its last sample.
-    pub fn rule_text(&self) -> Option<&str> {
+    pub fn sync_rule_text(&self) -> Option<&str> {
         let sample = self.primary_node()?.sample.as_ref()?;
         Some(&sample.settings.synchronous_standby_names)
     }
 
     /// The rule in force on the primary; None if it is unknown or the lab can't read it.
-    pub fn rule(&self) -> Option<SyncRule> {
-        SyncRule::from_setting(self.rule_text()?)
+    pub fn primary_sync_rule(&self) -> Option<SyncRule> {
+        SyncRule::from_setting(self.sync_rule_text()?)
     }
 
     /// The same without the primary's own name, which stands for no standby there.
-    pub fn election_rule(&self) -> Option<SyncRule> {
+    pub fn sync_rule_without_primary(&self) -> Option<SyncRule> {
         let primary = self.primary.as_ref()?;
-        self.rule().map(|rule| rule.on(primary.as_str()))
+        self.primary_sync_rule().map(|rule| rule.effective_on(primary.as_str()))
     }
 
-    pub fn names(&self) -> impl Iterator<Item = &NodeName> + Clone {
+    pub fn node_names(&self) -> impl Iterator<Item = &NodeName> + Clone {
         self.nodes.iter().map(|n| &n.name)
     }
 }
@@ -170,12 +170,12 @@ impl<'a> Model<'a> {
     }
 
     /// Whether the link between two nodes is cut, in one direction at least.
-    pub fn is_cut(self, a: &NodeName, b: &NodeName) -> bool {
+    pub fn is_link_cut(self, a: &NodeName, b: &NodeName) -> bool {
         self.shared.links.is_cut(&LinkEnd::Node(a.clone()), &LinkEnd::Node(b.clone()))
     }
 
     /// Whether `from` connects to `to`, or would if it ran: clients to every node, a standby to its upstream, a subscriber to its publisher.
-    pub fn connects(self, from: &LinkEnd, to: &LinkEnd) -> bool {
+    pub fn would_connect_to(self, from: &LinkEnd, to: &LinkEnd) -> bool {
         match (from, to) {
             (LinkEnd::Client, LinkEnd::Node(_)) => true,
             (LinkEnd::Node(from), LinkEnd::Node(to)) => {
@@ -192,13 +192,16 @@ impl<'a> Model<'a> {
 
     /// Whether one of these links exists, or would if its ends ran.
     pub fn has_link(self, which: &links::LinkSelector) -> bool {
-        which.pairs(self.linked().into_iter()).iter().any(|(a, b)| self.connects(a, b) || self.connects(b, a))
+        which
+            .directed_pairs(self.linked_nodes().into_iter())
+            .iter()
+            .any(|(a, b)| self.would_connect_to(a, b) || self.would_connect_to(b, a))
     }
 }
 
 impl ModelMut<'_> {
     /// Changes a node's state, unless the engine's event did so already: that often comes earlier, and the first report sets the time.
-    fn set_state(&mut self, name: &NodeName, state: NodeState) {
+    fn set_node_state(&mut self, name: &NodeName, state: NodeState) {
         let now = self.shared.now;
         let differs = |now: &NodeState| std::mem::discriminant(now) != std::mem::discriminant(&state);
         if let Some(node) = self.node_mut(name).filter(|n| differs(&n.state)) {

@@ -23,25 +23,31 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_millis(600);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Ticks immediately, then once per period. Missed ticks are skipped.
-pub fn every(period: Duration) -> Interval {
+pub fn skipping_interval(period: Duration) -> Interval {
     let mut clock = interval(period);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     clock
 }
 
 /// Waits for the next tick; false once `stop` is cancelled.
-pub async fn tick(clock: &mut Interval, stop: &CancellationToken) -> bool {
+pub async fn tick_unless_stopped(clock: &mut Interval, stop: &CancellationToken) -> bool {
     stop.run_until_cancelled(clock.tick()).await.is_some()
 }
 
 /// Samples a node until `stop`; with `subscribes` also its subscriptions to other groups.
-pub fn watch(node: NodeName, control: Control, subscribes: bool, out: mpsc::Sender<Msg>, stop: CancellationToken) {
+pub fn sample_until_stopped(
+    node: NodeName,
+    control: Control,
+    with_subscriptions: bool,
+    out: mpsc::Sender<Msg>,
+    stop: CancellationToken,
+) {
     tokio::spawn(async move {
-        let (mut clock, mut turn) = (every(SAMPLE_INTERVAL), 0_u32);
-        while tick(&mut clock, &stop).await {
+        let (mut clock, mut turn) = (skipping_interval(SAMPLE_INTERVAL), 0_u32);
+        while tick_unless_stopped(&mut clock, &stop).await {
             turn += 1;
             let observations =
-                stop.run_until_cancelled(sample_node(&control, subscribes, turn % LOCKS_EVERY == 0)).await;
+                stop.run_until_cancelled(sample_node(&control, with_subscriptions, turn % LOCKS_EVERY == 0)).await;
             for observation in observations.filter(|_| !stop.is_cancelled()).into_iter().flatten() {
                 if out.send(Msg::Observed(Observation::Node(node.clone(), observation))).await.is_err() {
                     return;
@@ -52,7 +58,7 @@ pub fn watch(node: NodeName, control: Control, subscribes: bool, out: mpsc::Send
 }
 
 /// Takes a sample and runs the optional queries. Their failures are ignored: the sample already reports the server's state.
-async fn sample_node(control: &Control, subscriptions: bool, with_locks: bool) -> Vec<NodeObservation> {
+async fn sample_node(control: &Control, with_subscriptions: bool, with_locks: bool) -> Vec<NodeObservation> {
     let mut observations = match timeout(SAMPLE_TIMEOUT, control.sample()).await {
         Ok(Ok(sample)) => vec![NodeObservation::Sample(Box::new(sample))],
         Ok(Err(why)) => return vec![NodeObservation::Unreachable(why.to_string())],
@@ -60,10 +66,10 @@ async fn sample_node(control: &Control, subscriptions: bool, with_locks: bool) -
             return vec![NodeObservation::Unreachable(format!("no answer within {} ms", SAMPLE_TIMEOUT.as_millis()))];
         }
     };
-    if subscriptions && let Ok(Ok(found)) = timeout(SAMPLE_TIMEOUT, control.subscribed()).await {
+    if with_subscriptions && let Ok(Ok(found)) = timeout(SAMPLE_TIMEOUT, control.sample_subscriptions()).await {
         observations.push(NodeObservation::Subscriptions(found));
     }
-    if with_locks && let Ok(Ok(found)) = timeout(SAMPLE_TIMEOUT, control.locked()).await {
+    if with_locks && let Ok(Ok(found)) = timeout(SAMPLE_TIMEOUT, control.long_lock_wait()).await {
         observations.push(NodeObservation::Locked(found));
     }
     observations
@@ -72,8 +78,8 @@ async fn sample_node(control: &Control, subscriptions: bool, with_locks: bool) -
 /// Writes a group's heartbeat until `stop`. A failed beat needs no message: the samples show why.
 pub fn spawn_heartbeat(control: Control, group: usize, stop: CancellationToken) {
     tokio::spawn(async move {
-        let (mut clock, mut count) = (every(HEARTBEAT_INTERVAL), 0);
-        while tick(&mut clock, &stop).await {
+        let (mut clock, mut count) = (skipping_interval(HEARTBEAT_INTERVAL), 0);
+        while tick_unless_stopped(&mut clock, &stop).await {
             count += 1;
             if let Err(why) = control.write_heartbeat(group, count).await {
                 tracing::debug!(%why, "no heartbeat");

@@ -62,16 +62,16 @@ pub struct ChainLink {
 
 impl ChainLink {
     /// The link of the member after the first.
-    pub fn of(head: &[u8]) -> Self {
-        Self { member: 1, after: digest(head) }
+    pub fn after_header(header_bytes: &[u8]) -> Self {
+        Self { member: 1, after: digest(header_bytes) }
     }
 
     /// Advances the chain past a member that was written.
-    pub fn add(&mut self, member: &[u8]) {
-        *self = Self { member: self.member + 1, after: digest(member) };
+    pub fn advance_past(&mut self, gzip_member: &[u8]) {
+        *self = Self { member: self.member + 1, after: digest(gzip_member) };
     }
 
-    fn check(&self, found: &Self) -> Result<(), String> {
+    fn verify_matches(&self, found: &Self) -> Result<(), String> {
         let (expected, chunk) = (self.member, found.member);
         if chunk != expected {
             Err(format!("found part {chunk} where part {expected} belongs: one is missing, duplicated or out of order"))
@@ -83,7 +83,7 @@ impl ChainLink {
     }
 
     /// The last member of a complete recording, without messages. If it is missing, the lab is still running, replab was killed, or the file is truncated.
-    pub fn tail(&self) -> Vec<u8> {
+    pub fn encode_end_of_recording(&self) -> Vec<u8> {
         compress(&json_line(self), Compression::default())
     }
 }
@@ -98,8 +98,8 @@ fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty())
 }
 
-fn digest(member: &[u8]) -> String {
-    Sha256::digest(member)[..16].iter().map(|byte| format!("{byte:02x}")).collect()
+fn digest(gzip_member: &[u8]) -> String {
+    Sha256::digest(gzip_member)[..16].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Where a chunk is in the file, and what time it covers.
@@ -128,7 +128,7 @@ impl RecordingChunk {
     }
 
     /// Adds a message; true when the chunk is full.
-    pub fn add(&mut self, at: Stamp, msg: &Msg) -> serde_json::Result<bool> {
+    pub fn push_and_check_full(&mut self, at: Stamp, msg: &Msg) -> serde_json::Result<bool> {
         let kept = self.text.len();
         if let Err(error) = serde_json::to_writer(&mut self.text, &(at, msg)) {
             self.text.truncate(kept);
@@ -141,7 +141,7 @@ impl RecordingChunk {
     }
 
     /// Compresses the chunk, to be written at `offset` as the next member of `chain`; None where it is empty.
-    pub fn seal(&mut self, offset: u64, chain: &ChainLink) -> Option<(ChunkLocation, Vec<u8>)> {
+    pub fn take_compressed(&mut self, offset: u64, chain: &ChainLink) -> Option<(ChunkLocation, Vec<u8>)> {
         let (from, to) = self.span.take()?;
         let mut text = json_line(chain);
         text.append(&mut self.text);

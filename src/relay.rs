@@ -13,7 +13,7 @@
 //! Faults combine. TCP's own acknowledgements don't pass through a relay, so data continues in one direction while the other is cut.
 //!
 //! During a cut, what is in flight waits in the relay's socket buffers (bounded by `SOCKET_BUFFER`), one chunk of the pump, and the delay line.
-//! [`Relay::hang_up`] discards that data when either server exits.
+//! [`Relay::close_all_connections`] discards that data when either server exits.
 
 mod count;
 mod delay;
@@ -43,7 +43,7 @@ use helper::RelayHelper;
 use listener::Listener;
 use throttle::TokenBucket;
 
-use crate::model::locked;
+use crate::model::lock_ignoring_poison;
 
 pub use count::RelayStats;
 pub use dial::DialTarget;
@@ -83,7 +83,7 @@ pub struct Relay {
 struct LinkState {
     upstream: watch::Receiver<Option<DialTarget>>,
     faults: watch::Sender<RelayFaults>,
-    /// How often [`Relay::notify_upstream_ready`] and [`Relay::hang_up`] were called.
+    /// How often [`Relay::notify_upstream_ready`] and [`Relay::close_all_connections`] were called.
     answers: watch::Sender<u64>,
     hung_up: watch::Sender<u64>,
     counts: TrafficCounters,
@@ -93,8 +93,8 @@ struct LinkState {
 
 impl Relay {
     /// Forwards each connection to the current `upstream`. A connection waits while that is None, and is closed if nothing listens there.
-    pub fn at(site: impl Into<RelaySite>, upstream: watch::Receiver<Option<DialTarget>>) -> io::Result<Self> {
-        let _here = thread()?.enter();
+    pub fn listen_at(site: impl Into<RelaySite>, upstream: watch::Receiver<Option<DialTarget>>) -> io::Result<Self> {
+        let _here = relay_runtime()?.enter();
         let (faults, answers, hung_up, counts, buckets) = Default::default();
         let link = Arc::new(LinkState { upstream, faults, answers, hung_up, counts, buckets });
         let (address, helper, work) = match site.into() {
@@ -124,7 +124,7 @@ impl Relay {
     }
 
     /// Sets the faults of this link. Setting the same ones again changes nothing.
-    pub fn set(&self, faults: RelayFaults) {
+    pub fn set_faults(&self, faults: RelayFaults) {
         self.link.faults.send_if_modified(|now| std::mem::replace(now, faults) != faults);
     }
 
@@ -136,7 +136,7 @@ impl Relay {
 
     /// Closes all connections, because one server exited or the relay gets a different upstream. Data in flight is lost.
     /// During a cut, the peers only notice after the heal.
-    pub fn hang_up(&self) {
+    pub fn close_all_connections(&self) {
         self.link.hung_up.send_modify(|times| *times += 1);
     }
 
@@ -151,14 +151,14 @@ impl Relay {
 
     /// The counters, including everything either end has received: the relay thread counts bytes just after forwarding them.
     pub async fn synced_stats(&self) -> RelayStats {
-        self.sync().await;
+        self.wait_for_faults_applied().await;
         self.stats()
     }
 
     /// Waits until the latest faults are in force. Times out after a second if the helper is down, since it then has no relays.
-    pub async fn sync(&self) {
-        match (&self.helper, thread()) {
-            (Some(helper), _) => drop(helper.sync().await),
+    pub async fn wait_for_faults_applied(&self) {
+        match (&self.helper, relay_runtime()) {
+            (Some(helper), _) => drop(helper.wait_until_changes_applied().await),
             (None, Ok(relays)) => drop(relays.spawn(async {}).await),
             (None, Err(_)) => {}
         }
@@ -167,7 +167,7 @@ impl Relay {
 
 /// The one thread of all relays: a message that passes wakes this thread and no other. In a runtime of several threads, the one that waits for
 /// events may have to wake another to carry the message. The thread starts with the first relay and ends with the program.
-fn thread() -> io::Result<&'static Handle> {
+fn relay_runtime() -> io::Result<&'static Handle> {
     static RELAYS: LazyLock<io::Result<Handle>> = LazyLock::new(|| {
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
@@ -183,21 +183,21 @@ async fn serve(mut listener: Listener, link: Arc<LinkState>) {
     let closes_when_down = listener.closes_when_down();
     loop {
         tokio::select! {
-            () = listener.accept(|downstream| Arc::clone(&link).forward(downstream)) => {}
-            () = link.until_down(true), if closes_when_down => {}
+            () = listener.accept_forever(|downstream| Arc::clone(&link).forward(downstream)) => {}
+            () = link.wait_for_upstream_state(true), if closes_when_down => {}
         }
         listener.close();
-        link.until_down(false).await;
+        link.wait_for_upstream_state(false).await;
     }
 }
 
 impl LinkState {
     /// Returns when the upstream is known to be down, or no longer is. A cut hides that it is down.
-    async fn until_down(&self, down: bool) {
+    async fn wait_for_upstream_state(&self, want_down: bool) {
         let (mut upstream, mut faults) = (self.upstream.clone(), self.faults.subscribe());
         loop {
             let nowhere = *upstream.borrow_and_update() == Some(DialTarget::Down);
-            if (nowhere && !faults.borrow_and_update().is_cut()) == down {
+            if (nowhere && !faults.borrow_and_update().is_cut()) == want_down {
                 return;
             }
             tokio::select! {
@@ -208,35 +208,39 @@ impl LinkState {
     }
 
     async fn forward(self: Arc<Self>, mut downstream: TcpStream) {
-        let _counted = self.counts.open();
+        let _counted = self.counts.track_open_connection();
         let mut far = None;
         tokio::select! {
             biased;
-            () = faults::until(&self.faults, RelayFaults::refuses) => {}
-            () = faults::expiry(&self.faults) => {}
+            () = faults::wait_for_faults(&self.faults, RelayFaults::resets_connections) => {}
+            () = faults::wait_for_connection_expiry(&self.faults) => {}
             done = self.dial_and_pump(&mut downstream, &mut far) => {
                 if let Err(error) = done {
                     tracing::debug!(%error, "relayed connection ended");
                 }
                 // `refuse` may have been set at the same time.
-                if !self.faults.borrow().refuses() {
+                if !self.faults.borrow().resets_connections() {
                     return;
                 }
             }
         }
-        faults::reset(downstream);
+        faults::close_with_reset(downstream);
         if let Some(UpstreamStream::Left(far)) = far {
-            faults::reset(far);
+            faults::close_with_reset(far);
         }
     }
 
-    async fn dial_and_pump(&self, downstream: &mut TcpStream, far: &mut Option<UpstreamStream>) -> io::Result<()> {
+    async fn dial_and_pump(
+        &self,
+        downstream: &mut TcpStream,
+        upstream_stream: &mut Option<UpstreamStream>,
+    ) -> io::Result<()> {
         downstream.set_nodelay(true)?;
-        faults::handshake(&self.faults).await;
+        faults::simulate_handshake_delay(&self.faults).await;
         // From here on the connection belongs to this upstream.
         let hung_up = self.hung_up.subscribe();
         let Some(reached) = dial::connect_upstream(self.upstream.clone()).await? else { return Ok(()) };
-        pump::copy_bidirectional(downstream, far.insert(reached), self, hung_up).await
+        pump::copy_bidirectional(downstream, upstream_stream.insert(reached), self, hung_up).await
     }
 }
 

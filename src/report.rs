@@ -246,12 +246,12 @@ impl Report {
 
     /// As pretty JSON with a newline at the end.
     pub fn json(&self) -> String {
-        pretty(self)
+        pretty_json(self)
     }
 
     /// Only the tables of `compare`, as JSON.
-    pub fn measured_json(&self) -> String {
-        pretty(&self.measured)
+    pub fn comparison_tables_json(&self) -> String {
+        pretty_json(&self.measured)
     }
 
     /// The error as a sentence.
@@ -266,7 +266,7 @@ impl Report {
     }
 }
 
-fn pretty(value: &impl Serialize) -> String {
+fn pretty_json(value: &impl Serialize) -> String {
     let text = serde_json::to_string_pretty(value).unwrap_or_else(|e| unreachable!("a report is plain data: {e}"));
     text + "\n"
 }

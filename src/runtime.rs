@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use rustix::process::geteuid;
 use tokio::sync::mpsc;
 
-use crate::model::locked;
+use crate::model::lock_ignoring_poison;
 
 pub mod docker;
 mod events;
@@ -63,7 +63,7 @@ pub fn free_bytes(path: &Path) -> std::io::Result<u64> {
 }
 
 /// The paths in a directory; none if it can't be read.
-fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+fn dir_entry_paths(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
@@ -74,7 +74,7 @@ fn is_own_dir(path: &Path) -> bool {
 }
 
 /// The user id and group id of an account, from the text of `/etc/passwd`.
-fn account_ids(passwd: &str, name: &str) -> Option<(u32, u32)> {
+fn uid_and_gid_from_passwd(passwd: &str, name: &str) -> Option<(u32, u32)> {
     let line = passwd.lines().find(|line| line.split(':').next() == Some(name))?;
     let mut ids = line.split(':').skip(2).map(|id| id.parse().ok());
     ids.next()?.zip(ids.next()?)
@@ -135,14 +135,14 @@ pub struct Leftover {
 
 impl Leftover {
     /// Something that all labs share, and that no lab owns.
-    fn cached(kind: &str, id: String, name: String) -> Self {
+    fn shared_cache_entry(kind: &str, id: String, name: String) -> Self {
         Self { kind: kind.to_owned(), id, name, owner: None, alive: false }
     }
 
     /// A directory of this user that no program uses any more.
-    fn abandoned(kind: &str, dir: &Path) -> Self {
+    fn abandoned_dir(kind: &str, dir: &Path) -> Self {
         let path = dir.to_string_lossy().into_owned();
-        Self { owner: Some(Owner::of_user(geteuid().as_raw())), ..Self::cached(kind, path.clone(), path) }
+        Self { owner: Some(Owner::of_user(geteuid().as_raw())), ..Self::shared_cache_entry(kind, path.clone(), path) }
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::path::Path;
 
-use crate::model::commands::nearest;
+use crate::model::commands::closest_spelling;
 use crate::model::lab::messages::WriterPlan;
 use crate::model::lessons::script::Script;
 use crate::model::nodes::topology::Topology;
@@ -29,7 +29,7 @@ mod vars;
 
 pub use diagnostic::{Diagnostic, Diagnostics, Severity};
 pub use edition::Edition;
-pub use schema::schema;
+pub use schema::lesson_json_schema;
 
 /// A lesson, ready to open a lab with.
 #[derive(Clone, Debug, PartialEq)]
@@ -113,29 +113,29 @@ shipped![
 ];
 
 /// The shipped lesson after this one.
-pub fn after(name: &str) -> Option<&'static str> {
+pub fn next_shipped_lesson(name: &str) -> Option<&'static str> {
     let at = SHIPPED.iter().position(|(shipped, _)| *shipped == name)?;
     SHIPPED.get(at + 1).map(|(next, _)| *next)
 }
 
 /// Reads a lesson from its text; `name` is for messages and becomes the script's name. The error has all diagnostics.
 pub fn parse(name: &str, text: &str) -> Result<Scenario, Diagnostics> {
-    parse_for(name, text, Edition::default())
+    parse_for_edition(name, text, Edition::default())
 }
 
-fn parse_for(name: &str, text: &str, edition: Edition) -> Result<Scenario, Diagnostics> {
-    let (lesson, diagnostics) = file::scenario(name, text, edition);
+fn parse_for_edition(name: &str, text: &str, edition: Edition) -> Result<Scenario, Diagnostics> {
+    let (lesson, diagnostics) = file::parse_scenario(name, text, edition);
     lesson.ok_or(diagnostics)
 }
 
 /// All diagnostics for a lesson, in file order. [`parse`] rejects the errors; the rest are warnings.
 pub fn check(name: &str, text: &str) -> Diagnostics {
-    file::scenario(name, text, Edition::default()).1
+    file::parse_scenario(name, text, Edition::default()).1
 }
 
 /// Like [`check`], for a lesson that is found as by [`load`].
-pub fn check_named(name: &str) -> Result<Diagnostics, LoadError> {
-    let (name, text) = find(name)?;
+pub fn load_and_check(name: &str) -> Result<Diagnostics, LoadError> {
+    let (name, text) = find_lesson_name_and_text(name)?;
     Ok(check(&name, &text))
 }
 
@@ -176,33 +176,33 @@ pub enum LoadError {
 
 /// Finds a lesson by number ("8", "08"), by name ("08-sync-blocks", "sync-blocks") or by path.
 pub fn load(name: &str) -> Result<Scenario, LoadError> {
-    load_for(name, Edition::default())
+    load_for_edition(name, Edition::default())
 }
 
 /// Like [`load`], with the steps of this edition.
-pub fn load_for(name: &str, edition: Edition) -> Result<Scenario, LoadError> {
-    let (name, text) = find(name)?;
-    Ok(parse_for(&name, &text, edition)?)
+pub fn load_for_edition(name: &str, edition: Edition) -> Result<Scenario, LoadError> {
+    let (name, text) = find_lesson_name_and_text(name)?;
+    Ok(parse_for_edition(&name, &text, edition)?)
 }
 
 /// Former names of lessons, with the current ones: scripts and progress files may have the former.
 const RENAMED: [(&str, &str); 1] = [("16-a-crash-commits-it", "16-a-crash-ends-the-wait")];
 
 /// The current name of a lesson.
-pub fn current_name(name: &str) -> &str {
+pub fn resolve_renamed_lesson(name: &str) -> &str {
     RENAMED.iter().find(|(former, _)| matches_name(former, name)).map_or(name, |(_, now)| now)
 }
 
 /// The name for messages, and the text.
-fn find(name: &str) -> Result<(String, String), LoadError> {
-    let name = current_name(name);
+fn find_lesson_name_and_text(name: &str) -> Result<(String, String), LoadError> {
+    let name = resolve_renamed_lesson(name);
     if let Some((file, text)) = SHIPPED.iter().find(|(file, _)| matches_name(file, name)) {
         return Ok(((*file).to_owned(), (*text).to_owned()));
     }
     let path = Path::new(name);
     let meant_as_path = name.contains('/') || path.extension().is_some_and(|end| end == "toml");
     if !meant_as_path && !path.is_file() {
-        let near = nearest(name, SHIPPED.iter().map(|(file, _)| &file[3..]));
+        let near = closest_spelling(name, SHIPPED.iter().map(|(file, _)| &file[3..]));
         return Err(LoadError::Unknown { name: name.chars().take(80).collect(), near: near.map(str::to_owned) });
     }
     Ok((name.to_owned(), read(path)?))
@@ -218,10 +218,10 @@ const TOPOLOGIES: [(&str, &str); 3] = [
 /// Reads a topology from a path, or the shipped one of that name.
 pub fn load_topology(path: &Path) -> Result<Topology, LoadError> {
     if let Some((name, text)) = TOPOLOGIES.iter().find(|(name, _)| path.as_os_str() == *name) {
-        return Ok(file::topology(name, text)?);
+        return Ok(file::parse_topology(name, text)?);
     }
     let text = read(path)?;
-    Ok(file::topology(&path.display().to_string(), &text)?)
+    Ok(file::parse_topology(&path.display().to_string(), &text)?)
 }
 
 const SIZE_MAX: u64 = 1024 * 1024;
@@ -281,7 +281,7 @@ mod tests {
         let say = "[[step]]\nsay = \"All\"\n";
         let text = ["title = \"T\"\nsummary = \"S\"\n", &ask("until = 18", 1), &ask("since = 19", 2), say].concat();
         for (major, answer) in [(15, 0), (18, 0), (19, 1), (20, 1)] {
-            let lesson = file::scenario("t", &text, Edition { major, solution: 1 }).0.unwrap();
+            let lesson = file::parse_scenario("t", &text, Edition { major, solution: 1 }).0.unwrap();
             assert!(lesson.by_version.keys().eq(&[18, 19]));
             let kinds: Vec<_> = lesson.script.steps.into_iter().map(|step| step.kind).collect();
             let [StepKind::Ask(question), StepKind::Reveal(0), StepKind::Say(_)] = &kinds[..] else {

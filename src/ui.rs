@@ -50,88 +50,89 @@ mod widgets;
 pub mod windows;
 mod writes;
 
-pub use svg::{animated_svg, svg};
+pub use svg::{animated_svg, render_svg};
 pub use theme::{ColourMode, Glyphs, Shade, Theme};
 pub use view::{Panel, View};
 
 /// Draws a lab.
 pub fn render(frame: &mut Frame, lab: &Lab, view: &View) {
-    canvas(frame.buffer_mut(), view, |buf| draw(buf, lab, view));
+    draw_with_screen_setup(frame.buffer_mut(), view, |buf| draw(buf, lab, view));
 }
 
 /// The same into a buffer of the view's own size, where there is no terminal.
 pub fn render_to_buffer(lab: &Lab, view: &View) -> Buffer {
     let whole = Rect::new(0, 0, view.size.0, view.size.1);
-    let mut buf = Buffer::empty(Rect { height: whole.height + view.medium.hidden_rows(view.past.is_some()), ..whole });
-    canvas(&mut buf, view, |buf| draw(buf, lab, view));
+    let mut buf =
+        Buffer::empty(Rect { height: whole.height + view.medium.hidden_bottom_rows(view.past.is_some()), ..whole });
+    draw_with_screen_setup(&mut buf, view, |buf| draw(buf, lab, view));
     buf.resize(whole);
     buf
 }
 
 /// Shared by all screens: the background, the smallest size, and last passes for terminals with few glyphs or colours.
-fn canvas(buf: &mut Buffer, view: &View, draw: impl FnOnce(&mut Buffer)) {
+fn draw_with_screen_setup(buf: &mut Buffer, view: &View, draw: impl FnOnce(&mut Buffer)) {
     let area = buf.area;
     buf.set_style(area, view.theme.base);
     if area.width >= MIN_SIZE.0 && area.height >= MIN_SIZE.1 {
         draw(buf);
     } else {
-        too_small(buf, view);
+        draw_too_small_notice(buf, view);
     }
-    plain::sanitize(buf);
+    plain::strip_control_chars(buf);
     plain::glyphs(buf, view.glyphs);
     if view.theme.mode == ColourMode::None {
-        plain::without_colour(buf);
+        plain::remove_colours(buf);
     }
 }
 
-fn too_small(buf: &mut Buffer, view: &View) {
+fn draw_too_small_notice(buf: &mut Buffer, view: &View) {
     let area = buf.area;
     let text = format!(
         "replab needs {}×{}; this terminal has {}×{}. Make it larger, or q to quit.",
         MIN_SIZE.0, MIN_SIZE.1, area.width, area.height
     );
-    widgets::centred(buf, area, prose::wrap(&text, view.theme.warn, usize::from(area.width)));
+    widgets::draw_centred(buf, area, prose::wrap(&text, view.theme.warn, usize::from(area.width)));
 }
 
 fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
     // The cluster panel shows the whole lab, all other panels one group.
-    let model = lab.nth(view.group);
-    let screen = layout::screen(buf.area, model, view);
-    let marked = highlight::areas(&screen, lab, view);
-    header::title_line(buf, screen.header, model, view);
+    let model = lab.group_at(view.group);
+    let screen = layout::divide_screen(buf.area, model, view);
+    let marked = highlight::highlighted_areas(&screen, lab, view);
+    header::draw_title_line(buf, screen.header, model, view);
     if model.shared.stage == LabStage::Live {
-        header::status(buf, &screen, model, view);
+        header::draw_status(buf, &screen, model, view);
         if view.large {
             large_text::render(buf, screen.large, model, view);
         }
         for pane in &screen.panes {
-            panel(buf, pane, lab, view);
+            draw_panel(buf, pane, lab, view);
         }
-        highlight::mark(buf, &marked, &view.theme);
+        highlight::draw_highlights(buf, &marked, &view.theme);
         if model.shared.engine_down.is_some() {
-            plain::greyed(buf, screen.body, view.theme.dim.fg.unwrap_or(Color::Reset));
+            plain::grey_out(buf, screen.body, view.theme.dim.fg.unwrap_or(Color::Reset));
         }
     } else {
         startup::render(buf, screen.body, model, view);
     }
     match &view.past {
         Some(past) => {
-            past::hints(buf, screen.hints, past, &view.theme);
-            past::timeline(buf, screen.timeline, past, &view.theme);
+            past::draw_key_hints(buf, screen.hints, past, &view.theme);
+            past::draw_time_bar(buf, screen.timeline, past, &view.theme);
         }
         None => hints::render(buf, screen.hints, model, view),
     }
     for window in &view.windows {
         window.draw(buf, model, view);
     }
-    header::long_message(buf, &screen, model, view, &marked);
+    header::draw_long_message(buf, &screen, model, view, &marked);
 }
 
-fn panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) {
-    let (model, panel, area) = (lab.nth(view.group), pane.panel, pane.area);
+fn draw_panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) {
+    let (model, panel, area) = (lab.group_at(view.group), pane.panel, pane.area);
     // For the panels that draw only the inside of their frame.
     let mut framed = |title: String, inside: fn(&mut Buffer, Rect, Model, &View)| {
-        let inner = widgets::panel(buf, area, title, view.focus == panel, &view.theme);
+        let inner = widgets::draw_panel_frame(buf, area, title, view.focus == panel, &view.theme);
         inside(buf, inner, model, view);
     };
     match panel {
@@ -140,12 +141,12 @@ fn panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) {
         Panel::Commits => commits::render(buf, area, model, view),
         Panel::Words => rule_text::render(buf, area, model, view),
         Panel::Lesson => lesson::render(buf, area, model, view),
-        Panel::Writes => framed(of_group(&writes::title(model), model), writes::render),
-        Panel::Reads => framed(of_group(&reads::title(model), model), reads::render),
+        Panel::Writes => framed(title_with_group_name(&writes::title(model), model), writes::render),
+        Panel::Reads => framed(title_with_group_name(&reads::title(model), model), reads::render),
         Panel::Compared => framed(comparison::title(model), comparison::render),
-        Panel::Latency => framed(of_group(panel.title(), model), charts::latency),
-        Panel::Throughput => framed(of_group(panel.title(), model), charts::throughput),
-        Panel::Slots => framed(of_group(panel.title(), model), slots::render),
+        Panel::Latency => framed(title_with_group_name(panel.title(), model), charts::draw_latency),
+        Panel::Throughput => framed(title_with_group_name(panel.title(), model), charts::draw_throughput),
+        Panel::Slots => framed(title_with_group_name(panel.title(), model), slots::render),
         Panel::Journal => framed(panel.title().to_owned(), journal::render),
     }
     if !pane.deck.is_empty() {
@@ -154,7 +155,7 @@ fn panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) {
 }
 
 /// "Writes · 8 clients" is "Writes of a · 8 clients" in a lab of several groups.
-fn of_group(title: &str, model: Model) -> String {
+fn title_with_group_name(title: &str, model: Model) -> String {
     let Some(group) = &model.group_name else { return title.to_owned() };
     let (subject, rest) = title.split_at(title.find(" · ").unwrap_or(title.len()));
     format!("{subject} of {group}{rest}")

@@ -39,7 +39,7 @@ use shared::WriterState;
 use thread::ClientThread;
 
 pub use acked_writes::AckedWrites;
-pub use messages::{forward, forward_reads, plan, read_plan};
+pub use messages::{build_read_plan, plan, spawn_read_metrics_forwarder, spawn_write_event_forwarder};
 pub use pending_writes::Latency;
 pub use readers::{ReadPlan, ReaderPool};
 
@@ -125,8 +125,8 @@ impl Writers {
     }
 
     /// Changes the plan. Clients notice before their next write; another target ends their connections at once.
-    pub fn set(&self, plan: WriterConfig) {
-        self.thread.set(plan);
+    pub fn set_plan(&self, plan: WriterConfig) {
+        self.thread.set_plan(plan);
     }
 
     pub fn plan(&self) -> WriterConfig {
@@ -134,19 +134,19 @@ impl Writers {
     }
 
     /// The acknowledged writes of its clients, for readers.
-    pub fn acked(&self) -> Arc<AckedWrites> {
+    pub fn acked_writes(&self) -> Arc<AckedWrites> {
         Arc::clone(&self.shared.acked)
     }
 
     /// How many clients are logged in at this address, and how many writes are in flight.
-    pub fn counts(&self, at: Option<SocketAddr>) -> (usize, usize) {
-        self.shared.pending.counts(at)
+    pub fn connected_and_in_flight(&self, address: Option<SocketAddr>) -> (usize, usize) {
+        self.shared.pending.connected_and_in_flight(address)
     }
 
     /// Asks for writes on command, as fast as they are answered: also while paused, and with one client if the plan has none. Without
     /// a target they wait for one.
-    pub fn burst(&self, count: u64) {
-        self.shared.burst.add(count);
+    pub fn request_write_burst(&self, count: u64) {
+        self.shared.burst.add_writes(count);
         // Wakes the writers' thread.
         self.thread.plan.send_modify(|_| {});
     }

@@ -34,9 +34,9 @@ pub async fn engine_and_image() -> Run<(Engine, Image)> {
 /// Removes whatever this process has on the engine; templates stay.
 pub async fn sweep() {
     let Ok(engine) = Engine::connect().await else { return };
-    let me = owner::current("00000000");
+    let me = owner::this_process_as_owner("00000000");
     let mine = |other: &Owner| (other.pid, other.pid_start) == (me.pid, me.pid_start);
-    let Ok(left) = docker::leftovers(&engine, mine).await else { return };
+    let Ok(left) = docker::list_leftovers(&engine, mine).await else { return };
     let (networks, containers): (Vec<_>, Vec<_>) =
         left.into_iter().filter(|one| one.alive).partition(|one| one.kind == "network");
     for group in [containers, networks] {
@@ -63,7 +63,8 @@ impl ManualSetup {
         let docker = Docker::connect_with_unix(&engine.socket().to_string_lossy(), 60, bollard::API_DEFAULT_VERSION)?;
         let docker = docker.negotiate_version().await?;
         let lab = owner::new_lab_id();
-        let labels: HashMap<String, String> = owner::to_labels(&owner::current(lab.clone())).into_iter().collect();
+        let labels: HashMap<String, String> =
+            owner::to_labels(&owner::this_process_as_owner(lab.clone())).into_iter().collect();
         let name = format!("replab-bench-{lab}");
         let request = NetworkCreateRequest { name, labels: Some(labels.clone()), ..NetworkCreateRequest::default() };
         let network = docker.create_network(request).await?.id;

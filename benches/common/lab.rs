@@ -50,7 +50,7 @@ pub async fn drive<R: Runtime>(
         (ended, streaming, inbox)
     });
     replab::observe::runtime_events::forward_events(&lab);
-    drive::run(Arc::clone(&lab), OpId(1), Action::BringUp(topology.clone())).await;
+    drive::execute_and_report_action(Arc::clone(&lab), OpId(1), Action::BringUp(topology.clone())).await;
     let whole = ms(began);
     let (ended, streaming, mut inbox) = ending.await?;
     // Samplers keep reporting until the lab ends.

@@ -33,7 +33,7 @@ impl LoopedRecording {
         let span = end.checked_sub(live).filter(|span| *span > 0).ok_or("the lab was too short")?;
         let (mut before, mut middle) = (all, Vec::new());
         let split = before.partition_point(|(at, _)| at.0 < live);
-        middle.extend(before.drain(split..).filter(|(at, msg)| at.0 < end && msg.is_routine()));
+        middle.extend(before.drain(split..).filter(|(at, msg)| at.0 < end && msg.can_delay_redraw()));
         let writes = middle.iter().flat_map(|(_, msg)| numbers(msg)).fold((u64::MAX, 0), widen);
         let wal = middle.iter().filter_map(|(_, msg)| wal_of(msg)).fold((u64::MAX, 0), widen);
         Ok(Self { before, middle, span, writes: writes.1 + 1 - writes.0, wal: wal.1 - wal.0 })

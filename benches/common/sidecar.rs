@@ -25,8 +25,8 @@ const LONG: &str = "COPY (SELECT repeat('x', 8000) FROM generate_series(1, 25000
 
 /// The runtime of a lab that has not started yet, with the given relay placement.
 pub async fn runtime(engine: &Engine, image: &Image, relays: RelayMode) -> Run<DockerRuntime> {
-    let runtime = DockerRuntime::new(owner::current(owner::new_lab_id()), engine.clone(), image.clone());
-    let runtime = runtime.with_relays(relays).with_program(program()?);
+    let runtime = DockerRuntime::new(owner::this_process_as_owner(owner::new_lab_id()), engine.clone(), image.clone());
+    let runtime = runtime.with_relay_mode(relays).with_relay_program(program()?);
     runtime.check_connectivity(true).await?;
     Ok(runtime)
 }
@@ -41,7 +41,7 @@ impl Echo {
         let body = ContainerCreateBody {
             image: Some(image.id.clone()),
             entrypoint: Some(vec!["cat".to_owned()]),
-            labels: Some(owner::to_labels(&owner::current(owner::new_lab_id())).into_iter().collect()),
+            labels: Some(owner::to_labels(&owner::this_process_as_owner(owner::new_lab_id())).into_iter().collect()),
             open_stdin: Some(true),
             stdin_once: Some(true),
             attach_stdin: Some(true),

@@ -7,13 +7,13 @@ use tokio::time::{Instant, sleep};
 use crate::cli::{ExamArgs, ExamLimits, exit};
 use crate::exam::TrialReport;
 use crate::exam::evidence::Evidence;
-use crate::model::basics::text::{micros, plural};
+use crate::model::basics::text::{count_with_noun, format_micros};
 use crate::model::commands::{Command, SubscriptionCommand};
 use crate::model::work::exam::{Grade, Trial};
 use crate::model::{Lab, NodeName};
 use crate::pg::sql;
 use addresses::ExamAddresses;
-use cluster::{nodes, sql_on};
+use cluster::{all_nodes, sql_command};
 use program::ExaminedProgram;
 use trials::TrialRoles;
 
@@ -49,7 +49,7 @@ pub struct ExamOptions {
 }
 
 /// Runs the trials and reports each result. After a failure the program is restarted and the cluster reset, so that failures don't cascade.
-pub async fn examine(
+pub async fn run_all_trials(
     cluster: &LabHandle,
     options: &ExamOptions,
     mut on_result: impl FnMut(TrialReport),
@@ -61,7 +61,7 @@ pub async fn examine(
             // An earlier trial may have promoted the standby of a reader that keeps its connection.
             if let Some(mut examiner) = running.take().filter(|before| *trial != Trial::Promotion || !before.has_reader)
             {
-                examiner.repair().await?;
+                examiner.repair_cluster().await?;
                 match examiner.run_trial(*trial, pause).await {
                     Err(ExamAbort(exit::USAGE, why)) => remark = format!("\nIt was restarted for this trial: {why}"),
                     tried => break 'tried (examiner, tried?),
@@ -71,7 +71,7 @@ pub async fn examine(
                 cluster.execute(Command::RESET).await?;
             }
             let addresses = ExamAddresses::open(cluster, &options.args.functions).await?;
-            prepare(cluster, options.schema.as_deref()).await?;
+            prepare_grants_and_schema(cluster, options.schema.as_deref()).await?;
             let mut examiner = Examiner::start(cluster, addresses, &options.args.argv, options.args.limits)?;
             let report = examiner.run_trial(*trial, pause).await?;
             (examiner, report)
@@ -85,17 +85,19 @@ pub async fn examine(
 }
 
 /// Grants the program the privileges it would have on its own cluster, and creates its tables.
-async fn prepare(cluster: &LabHandle, schema: Option<&str>) -> Result<(), ExamAbort> {
+async fn prepare_grants_and_schema(cluster: &LabHandle, schema: Option<&str>) -> Result<(), ExamAbort> {
     let primaries: Vec<NodeName> = cluster.lab().groups.iter().filter_map(|group| group.primary.clone()).collect();
     if let Some(schema) = schema {
         let created = match &primaries[..] {
-            [only] => cluster.try_execute(sql_on(only, schema)).await,
+            [only] => cluster.try_execute(sql_command(only, schema)).await,
             _ => cluster.try_execute(SubscriptionCommand::Ddl(schema.to_owned())).await,
         };
         created.map_err(|why| ExamAbort(exit::USAGE, format!("the SQL of --schema failed: {why}")))?;
     }
     for primary in primaries {
-        cluster.execute(sql_on(&primary, &format!("{}; {}", sql::OWN_CLUSTER.join("; "), sql::SHARE_TABLES))).await?;
+        cluster
+            .execute(sql_command(&primary, &format!("{}; {}", sql::OWN_CLUSTER.join("; "), sql::SHARE_TABLES)))
+            .await?;
     }
     Ok(())
 }
@@ -124,38 +126,38 @@ impl<'a> Examiner<'a> {
 
     async fn run_trial(&mut self, trial: Trial, pause: Duration) -> Result<TrialReport, ExamAbort> {
         let taps = self.addresses.taps.clone();
-        let since = taps.now();
-        self.next_commit().await?;
+        let since = taps.now_ms();
+        self.wait_for_next_commit().await?;
         // Ignore those of a migration at startup.
         taps.evidence().has_transactions = false;
         taps.evidence().inserts = false;
         sleep(pause).await;
         if trial == Trial::Promotion {
             self.wait_for_evidence(|evidence| {
-                !evidence.uses_standby || standby_read(&self.cluster.lab(), evidence, since).is_some()
+                !evidence.uses_standby || standby_read_from_since(&self.cluster.lab(), evidence, since).is_some()
             })
             .await;
         }
-        let primary = self.next_commit().await?;
+        let primary = self.wait_for_next_commit().await?;
         let lab = self.cluster.lab();
-        let read = standby_read(&lab, &taps.evidence(), since);
+        let read = standby_read_from_since(&lab, &taps.evidence(), since);
         self.has_reader |= read.is_some() || taps.evidence().uses_standby;
-        let roles = match TrialRoles::of(trial, &lab, primary, read.as_ref()) {
+        let roles = match TrialRoles::assign_for_trial(trial, &lab, primary, read.as_ref()) {
             Ok(roles) => roles,
             Err(why) => return Ok(TrialReport::skipped(trial, why)),
         };
         self.cluster.report_grade(trial, Grade::Running, trial.description()).await;
-        taps.evidence().start_fault(taps.now(), &roles.old, read.as_ref());
-        self.inject(trial, &roles).await?;
-        taps.evidence().ready(taps.now(), &roles.new);
+        taps.evidence().start_fault(taps.now_ms(), &roles.old, read.as_ref());
+        self.inject_trial_fault(trial, &roles).await?;
+        taps.evidence().record_cluster_writable(taps.now_ms(), &roles.new);
         let limit_ms = self.limits.recover.as_millis() as u64;
         loop {
             let ended = self.program.exit_summary().await;
-            let verdict = taps.evidence().verdict(trial, taps.now(), limit_ms, ended.as_deref());
+            let verdict = taps.evidence().verdict(trial, taps.now_ms(), limit_ms, ended.as_deref());
             match verdict {
                 // It may have done all its work: that says nothing of the trial.
                 Some(report) if report.metrics.recovered_ms.is_some() && self.program.has_succeeded() => {
-                    return Err(exited_early(&ended.unwrap_or_default()));
+                    return Err(early_exit_error(&ended.unwrap_or_default()));
                 }
                 Some(report) => return Ok(report),
                 None => sleep(POLL_INTERVAL).await,
@@ -172,20 +174,20 @@ impl<'a> Examiner<'a> {
     }
 
     /// Waits for the program's next commit, and returns its node. The error says what the program does instead.
-    async fn next_commit(&mut self) -> Result<NodeName, ExamAbort> {
+    async fn wait_for_next_commit(&mut self) -> Result<NodeName, ExamAbort> {
         let taps = &self.addresses.taps;
-        let (since, limit_ms) = (taps.now(), self.limits.start.as_millis() as u64);
+        let (since, limit_ms) = (taps.now_ms(), self.limits.start.as_millis() as u64);
         let mut elsewhere = None;
         loop {
             sleep(POLL_INTERVAL).await;
             let ended = self.program.exit_summary().await;
             if taps.evidence().opened == 0 && elsewhere.is_none() {
-                elsewhere = self.program.peers().into_iter().find(|peer| !self.addresses.contains(*peer));
+                elsewhere = self.program.tcp_peer_addresses().into_iter().find(|peer| !self.addresses.contains(*peer));
             }
             let evidence = taps.evidence();
             let hint = "It must use DATABASE_URL, or PGHOST and PGPORT.";
-            let limit = format!("within {} (--start)", micros(limit_ms * 1_000));
-            let is_late = taps.now() >= since + limit_ms;
+            let limit = format!("within {} (--start)", format_micros(limit_ms * 1_000));
+            let is_late = taps.now_ms() >= since + limit_ms;
             let from = since.max(evidence.altered.filter(|_| !is_late).map_or(0, |at| at + MIGRATION_MS));
             let why = match (&evidence.committed, &ended, elsewhere) {
                 (Some((at, node)), None, _) if *at >= from => return Ok(node.clone()),
@@ -198,14 +200,14 @@ impl<'a> Examiner<'a> {
                 (.., Some(peer)) if evidence.opened == 0 => {
                     format!("the program connects to {peer}, and not to the lab. {hint}")
                 }
-                (_, Some(how), _) => return Err(exited_early(how)),
+                (_, Some(how), _) => return Err(early_exit_error(how)),
                 _ if evidence.opened == 0 => format!("the program did not connect to the lab {limit}. {hint}"),
                 _ => {
                     let errors: String =
                         evidence.errors.keys().map(|state| format!(" It got SQLSTATE {state}.")).collect();
                     format!(
                         "the program opened {}, and wrote nothing {limit}.{errors} Name functions that write with --writes.",
-                        plural(evidence.opened, "connection")
+                        count_with_noun(evidence.opened, "connection")
                     )
                 }
             };
@@ -214,12 +216,12 @@ impl<'a> Examiner<'a> {
     }
 }
 
-fn exited_early(how: &str) -> ExamAbort {
-    ExamAbort(exit::USAGE, format!("a program must write until the exam stops it. This one {how}"))
+fn early_exit_error(exit_summary: &str) -> ExamAbort {
+    ExamAbort(exit::USAGE, format!("a program must write until the exam stops it. This one {exit_summary}"))
 }
 
 /// A standby that the program has read from at or after `since`.
-fn standby_read(lab: &Lab, evidence: &Evidence, since: u64) -> Option<NodeName> {
-    let standbys = nodes(lab).filter(|node| !node.is_primary_now());
+fn standby_read_from_since(lab: &Lab, evidence: &Evidence, since: u64) -> Option<NodeName> {
+    let standbys = all_nodes(lab).filter(|node| !node.is_primary_now());
     standbys.map(|node| &node.name).find(|name| evidence.reads.get(*name).is_some_and(|(at, _)| *at >= since)).cloned()
 }

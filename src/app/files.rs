@@ -6,18 +6,18 @@ use std::path::Path;
 use crate::scenario::regular_file;
 
 /// Reads a regular file. For any other file type, the error names it.
-pub fn read(path: &Path) -> io::Result<Vec<u8>> {
+pub fn read_regular_file(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     regular_file::open(path)?.read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
 /// Treats an error of this kind as success.
-pub fn ignoring(kind: io::ErrorKind, done: io::Result<()>) -> io::Result<()> {
-    done.or_else(|error| if error.kind() == kind { Ok(()) } else { Err(error) })
+pub fn ignore_error_kind(kind: io::ErrorKind, result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == kind { Ok(()) } else { Err(error) })
 }
 
 /// Removes a file, if it exists.
-pub fn remove(path: &Path) -> io::Result<()> {
-    ignoring(io::ErrorKind::NotFound, std::fs::remove_file(path))
+pub fn remove_if_exists(path: &Path) -> io::Result<()> {
+    ignore_error_kind(io::ErrorKind::NotFound, std::fs::remove_file(path))
 }

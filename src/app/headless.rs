@@ -11,8 +11,8 @@ use crate::app::session::LabSession;
 use crate::app::share::Classroom;
 use crate::app::signals::{self, ShutdownSignal};
 use crate::cli::{EarlyExit, GlobalOptions, exit};
-use crate::model::basics::text::{capitalize, pluralize, safe_prose};
-use crate::model::commands::{Command, CompareCommand, Origin, WorkloadCommand};
+use crate::model::basics::text::{capitalize, escape_keeping_newlines, pluralize};
+use crate::model::commands::{Command, CommandOrigin, CompareCommand, WorkloadCommand};
 use crate::model::lessons::script::{Script, Step, StepKind, StepResult};
 use crate::model::primaries::row_changes;
 use crate::model::replication::status::{LinkStatus, StandbyStatus};
@@ -49,7 +49,7 @@ pub struct RunMode {
 impl RunMode {
     /// Builds the mode from the command line. Without a terminal it is headless.
     pub fn from_args(common: &GlobalOptions, headless: bool) -> Self {
-        let headless = headless || common.json || !super::on_terminal();
+        let headless = headless || common.json || !super::is_interactive_terminal();
         Self { quiet: common.quiet, json: common.json, headless, ..Self::default() }
     }
 
@@ -65,21 +65,28 @@ impl RunMode {
 }
 
 /// Plays until the lesson is over (without one: until a signal), closes the lab and returns the exit code.
-pub async fn play<R: Runtime>(mut session: LabSession<R>, mode: &RunMode, ended: &mut ShutdownSignal) -> Result<u8> {
+pub async fn run_lab_to_end<R: Runtime>(
+    mut session: LabSession<R>,
+    mode: &RunMode,
+    ended: &mut ShutdownSignal,
+) -> Result<u8> {
     let mut lines = ProgressPrinter::new(mode);
     let to_the_end = async {
-        let is_over =
-            |lab: &Lab| lab.first().abort_reason().is_some() || lab.shared.script.as_ref().is_some_and(Script::is_over);
-        lines.follow(&mut session, None, is_over).await?;
-        verify(&mut session, &mut lines).await
+        let is_over = |lab: &Lab| {
+            lab.first_group().abort_reason().is_some() || lab.shared.script.as_ref().is_some_and(Script::is_over)
+        };
+        lines.run_and_print_until(&mut session, None, is_over).await?;
+        verify_acknowledged_writes(&mut session, &mut lines).await
     };
-    let played = signals::until_shutdown(to_the_end, ended).await;
+    let played = signals::run_until_shutdown(to_the_end, ended).await;
     let verified = match &played {
         Err(why) if why.is::<EarlyExit>() => verify_for_reports(&mut session, mode).await,
         _ => Ok(()),
     };
     let report = Report::from_lab(&session.lab);
-    let printed = lines.catch_up(&session.lab.shared).and_then(|()| Ok(lines.end(&session.lab, &report)?));
+    let printed = lines
+        .print_new_progress(&session.lab.shared)
+        .and_then(|()| Ok(lines.print_final_summary(&session.lab, &report)?));
     super::close_lab(session, mode.keep, &report, mode).await?;
     verified.and(played).and(printed)?;
     Ok(exit_code(&report))
@@ -107,41 +114,49 @@ pub async fn verify_for_reports<R: Runtime>(session: &mut LabSession<R>, mode: &
     let silent = RunMode::silent();
     let mut lines = ProgressPrinter::new(&silent);
     tokio::select! {
-        _ = signals::shutdown() => Ok(()),
-        done = verify(session, &mut lines) => done,
+        _ = signals::install_shutdown_handlers() => Ok(()),
+        done = verify_acknowledged_writes(session, &mut lines) => done,
     }
 }
 
-async fn verify<R: Runtime>(session: &mut LabSession<R>, lines: &mut ProgressPrinter<'_>) -> Result<()> {
-    if session.lab.first().abort_reason().is_some() {
+async fn verify_acknowledged_writes<R: Runtime>(
+    session: &mut LabSession<R>,
+    lines: &mut ProgressPrinter<'_>,
+) -> Result<()> {
+    if session.lab.first_group().abort_reason().is_some() {
         return Ok(());
     }
     let asked = session.now();
     let groups: Vec<_> = session.lab.iter().map(|model| model.group_name.clone()).collect();
     for group in groups {
-        session.submit(Command::from(WorkloadCommand::Pause).for_group(group.as_ref()), Origin::Lab);
+        session.submit(Command::from(WorkloadCommand::Pause).for_group(group.as_ref()), CommandOrigin::Lab);
     }
     if session.lab.iter().any(|model| !model.faults().is_empty()) {
-        session.submit(Command::HEAL, Origin::Lab);
+        session.submit(Command::HEAL, CommandOrigin::Lab);
     }
-    let has_all_answers =
-        |m: Model| m.writer.has_recorded(asked) && m.ledger.counts().pending == 0 && was_sampled(m, asked);
+    let has_all_answers = |m: Model| {
+        m.writer.has_recorded_writes_until(asked) && m.ledger.counts().pending == 0 && primary_sampled_since(m, asked)
+    };
     lines
-        .follow(session, Some(CATCH_UP_TIMEOUT), |lab| lab.shared.ops.is_empty() && lab.iter().all(has_all_answers))
+        .run_and_print_until(session, Some(CATCH_UP_TIMEOUT), |lab| {
+            lab.shared.ops.is_empty() && lab.iter().all(has_all_answers)
+        })
         .await?;
     // Heartbeats continue, and on a high-latency link one is always in flight: wait only for the WAL written so far.
     let written: Vec<_> = session.lab.iter().map(|group| Some(group.primary_node()?.sample.as_ref()?.wal)).collect();
     let all_caught_up = |lab: &Lab| lab.iter().zip(&written).all(|(group, written)| is_caught_up(group, *written));
-    lines.follow(session, Some(CATCH_UP_TIMEOUT), |lab| lab.shared.ops.is_empty() && all_caught_up(lab)).await?;
-    session.submit(Command::VERIFY, Origin::Lab);
-    lines.follow(session, Some(CATCH_UP_TIMEOUT * 6), |lab| lab.shared.ops.is_empty()).await
+    lines
+        .run_and_print_until(session, Some(CATCH_UP_TIMEOUT), |lab| lab.shared.ops.is_empty() && all_caught_up(lab))
+        .await?;
+    session.submit(Command::VERIFY, CommandOrigin::Lab);
+    lines.run_and_print_until(session, Some(CATCH_UP_TIMEOUT * 6), |lab| lab.shared.ops.is_empty()).await
 }
 
 /// Whether the primary was sampled at or after `since`. Also true if it doesn't respond, since no sample will come.
-fn was_sampled(model: Model, since: Stamp) -> bool {
+fn primary_sampled_since(model: Model, since: Stamp) -> bool {
     model
         .primary_node()
-        .is_none_or(|node| !node.answers() || node.sample_started_at().is_some_and(|started| started >= since))
+        .is_none_or(|node| !node.is_responding() || node.sample_started_at().is_some_and(|started| started >= since))
 }
 
 /// Whether every direct standby streams and has replayed `written`, and no write is in flight.
@@ -170,7 +185,7 @@ impl<'a> ProgressPrinter<'a> {
     }
 
     /// Runs the lab and prints what happens, until `is_over` returns true or until the time limit.
-    async fn follow<R: Runtime>(
+    async fn run_and_print_until<R: Runtime>(
         &mut self,
         session: &mut LabSession<R>,
         limit: Option<Duration>,
@@ -178,7 +193,7 @@ impl<'a> ProgressPrinter<'a> {
     ) -> Result<()> {
         let mut printed = Ok(());
         let print_and_check = |lab: &Lab| {
-            printed = self.catch_up(&lab.shared);
+            printed = self.print_new_progress(&lab.shared);
             printed.is_err() || is_over(lab)
         };
         session.run_until(limit, print_and_check).await;
@@ -186,13 +201,13 @@ impl<'a> ProgressPrinter<'a> {
     }
 
     /// Prints what is new since the last call. For a lesson a closed pipe is an error: its output has no reader.
-    pub(super) fn catch_up(&mut self, lab: &Shared) -> Result<()> {
+    pub(super) fn print_new_progress(&mut self, lab: &Shared) -> Result<()> {
         if self.mode.is_silent() {
             return Ok(());
         }
         if self.mode.table {
-            let text: String = self.tables(lab).iter().map(|line| format!("{line}\n")).collect();
-            return Ok(print(&safe_prose(&text))?);
+            let text: String = self.take_new_comparison_tables(lab).iter().map(|line| format!("{line}\n")).collect();
+            return Ok(print(&escape_keeping_newlines(&text))?);
         }
         let mut text = String::new();
         if lab.phase != self.phase {
@@ -203,20 +218,20 @@ impl<'a> ProgressPrinter<'a> {
         }
         if let Some(script) = &lab.script {
             for (step, result) in script.steps.iter().zip(&script.results).skip(self.steps) {
-                self.entries_until(lab, result.after, &mut text);
+                self.append_journal_entries(lab, result.after, &mut text);
                 text.extend(step.chapter.as_ref().map(|name| format!("\n== {name} ==\n")));
-                text.push_str(&step_text(script, step, result));
+                text.push_str(&format_step_result(script, step, result));
             }
         }
         self.steps = lab.script.as_ref().map_or(0, |script| script.results.len());
-        self.entries_until(lab, lab.journal.written(), &mut text);
-        text.extend(self.tables(lab).iter().map(|line| format!("{INDENT}{line}\n")));
-        let text = safe_prose(&text);
+        self.append_journal_entries(lab, lab.journal.total_entries_written(), &mut text);
+        text.extend(self.take_new_comparison_tables(lab).iter().map(|line| format!("{INDENT}{line}\n")));
+        let text = escape_keeping_newlines(&text);
         if lab.script.is_some() { print_or_exit(&text) } else { Ok(print(&text)?) }
     }
 
     /// The new tables of `compare`, each once it is complete.
-    fn tables(&mut self, lab: &Shared) -> Vec<String> {
+    fn take_new_comparison_tables(&mut self, lab: &Shared) -> Vec<String> {
         let is_running = |table: &ComparisonTable| {
             let command = Some(CompareCommand(table.subject).into());
             lab.ops.values().any(|op| op.command == command)
@@ -229,25 +244,25 @@ impl<'a> ProgressPrinter<'a> {
         lines
     }
 
-    fn entries_until(&mut self, lab: &Shared, until: usize, text: &mut String) {
+    fn append_journal_entries(&mut self, lab: &Shared, until: usize, text: &mut String) {
         let count = until.saturating_sub(self.entries);
-        text.extend(lab.journal.since(self.entries).take(count).map(journal_line));
+        text.extend(lab.journal.entries_since(self.entries).take(count).map(journal_line));
         self.entries = self.entries.max(until);
     }
 
-    pub(super) fn end(&self, lab: &Lab, report: &Report) -> io::Result<()> {
+    pub(super) fn print_final_summary(&self, lab: &Lab, report: &Report) -> io::Result<()> {
         if self.mode.json {
-            return print(&if self.mode.table { report.measured_json() } else { report.json() });
+            return print(&if self.mode.table { report.comparison_tables_json() } else { report.json() });
         }
         let mut text: String =
             lab.iter().zip(report.group_reports()).map(|(model, report)| group_summary(model, report)).collect();
-        if lab.shared.script.is_some() && lab.count() > 1 {
-            text.push_str(&format!("\n{}", checks(report)));
+        if lab.shared.script.is_some() && lab.group_count() > 1 {
+            text.push_str(&format!("\n{}", format_check_counts(report)));
         }
         if let Some(why) = report.error_message() {
             print_message(&why)?;
         } else if !self.mode.is_silent() && !self.mode.table {
-            print(&safe_prose(&text))?;
+            print(&escape_keeping_newlines(&text))?;
         }
         let mut failed = report.steps.iter().filter(|s| !s.ok);
         failed.try_for_each(|s| print_message(&format!("failed: {} ({})", s.name, s.detail)))
@@ -261,7 +276,8 @@ fn group_summary(model: Model, report: &Report) -> String {
     if !report.losses.is_empty() {
         text.push_str(&format!("{}\n", report.losses));
     }
-    let nodes: Vec<String> = model.verification.iter().flat_map(Verification::by_node).map(|(_, text)| text).collect();
+    let nodes: Vec<String> =
+        model.verification.iter().flat_map(Verification::describe_writes_per_node).map(|(_, text)| text).collect();
     if !nodes.is_empty() {
         text.push_str(&format!("acknowledged writes on each node: {}\n", nodes.join("; ")));
     }
@@ -271,7 +287,7 @@ fn group_summary(model: Model, report: &Report) -> String {
         text.push_str(&format!("{}\n", capitalize(&lost)));
     }
     if model.shared.script.is_some() && model.group_name.is_none() {
-        text.push_str(&checks(report));
+        text.push_str(&format_check_counts(report));
     }
     match &model.verification {
         Some(v) => text.push_str(&format!("{}\n", v.describe_guarantee())),
@@ -280,12 +296,12 @@ fn group_summary(model: Model, report: &Report) -> String {
     text
 }
 
-fn checks(report: &Report) -> String {
+fn format_check_counts(report: &Report) -> String {
     let e = &report.expectations;
     format!("{} {} passed, {} failed\n", e.passed, pluralize(e.passed as u64, "check"), e.failed)
 }
 
-fn step_text(script: &Script, step: &Step, result: &StepResult) -> String {
+fn format_step_result(script: &Script, step: &Step, result: &StepResult) -> String {
     match &step.kind {
         _ if result.ok && step.is_solution && !step.commands().is_empty() => String::new(),
         StepKind::Say(text) | StepKind::Task(text) => format!("\n{text}\n\n"),
@@ -295,7 +311,7 @@ fn step_text(script: &Script, step: &Step, result: &StepResult) -> String {
             format!("\n{}\n\n{}\n", question.text, choices.collect::<String>())
         }
         StepKind::Reveal(from_args) if result.ok => {
-            let why = script.question(*from_args).map_or("", |q| &q.why);
+            let why = script.question_at_step(*from_args).map_or("", |q| &q.why);
             format!("\n  {}\n\n{why}\n", result.detail)
         }
         StepKind::Do(_) | StepKind::Together(_) | StepKind::Pause(_) if result.ok => String::new(),

@@ -11,14 +11,14 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::{Value, json};
 
-use crate::app::playhead::{self, view_for};
+use crate::app::playhead::{self, export_view};
 use crate::model::lessons::script::{Script, Step, StepProgress};
 use crate::model::{Lab, Stamp, update};
 use crate::recording::{self, RecordingIndex};
 use crate::report::markup::Markup;
 use crate::ui::Shade;
 use crate::ui::animation::Animation;
-use crate::ui::lesson::words::{LessonText, words};
+use crate::ui::lesson::words::{LessonText, current_lesson_text};
 use crate::ui::view::Medium;
 
 pub(super) mod html;
@@ -42,8 +42,13 @@ pub(super) struct PausePoint {
 }
 
 /// Renders a recording as a page. With an explicit shade it looks the same everywhere; otherwise it follows the browser's colour scheme.
-pub fn page(index: &RecordingIndex, bytes: &[u8], size: (u16, u16), shades: [Shade; 2]) -> Result<String> {
-    let (player, lab) = player(index, bytes, size, shades)?;
+pub fn render_recording_page(
+    index: &RecordingIndex,
+    bytes: &[u8],
+    size: (u16, u16),
+    shades: [Shade; 2],
+) -> Result<String> {
+    let (player, lab) = render_player_fragment(index, bytes, size, shades)?;
     Ok(html::page(&title(index), lab.shared.lesson().map_or("", |script| &script.summary), player))
 }
 
@@ -53,27 +58,27 @@ pub(super) fn title(index: &RecordingIndex) -> String {
 }
 
 /// Returns the player (animation, text and script) as a page fragment, and the lab's final state.
-pub(super) fn player(
+pub(super) fn render_player_fragment(
     index: &RecordingIndex,
     bytes: &[u8],
     size: (u16, u16),
     shades: [Shade; 2],
 ) -> Result<(Markup, Lab)> {
-    let frame_ms = FRAME_MS.max(index.end().0 / 1_000 / MAX_FRAMES);
+    let frame_ms = FRAME_MS.max(index.last_message_at().0 / 1_000 / MAX_FRAMES);
     let mut capture = FrameCapture::new(index, size, shades);
     let mut lab = Lab::default();
     let mut tick = Stamp(0);
     for (at, msg) in recording::messages(&bytes[..index.valid_len]) {
         while tick <= at {
             lab.advance_clock(tick);
-            capture.tick(&lab);
+            capture.capture_frame_unless_paused(&lab);
             tick = Stamp(tick.0 + frame_ms * 1_000);
         }
         update(&mut lab, at, msg);
-        capture.observe(&lab);
+        capture.handle_lab_change(&lab);
     }
     capture.finish(&lab);
-    let (styles, frames) = (capture.encoder.styles(), capture.frames);
+    let (styles, frames) = (capture.encoder.style_table_json(), capture.frames);
     let marks = index.marks.iter().zip(capture.marks);
     let marks: Vec<_> =
         marks.map(|(mark, frame)| json!([frame.min(frames.len() - 1), mark.text, mark.is_chapter])).collect();
@@ -81,11 +86,11 @@ pub(super) fn player(
     let data = json!({
         "cols": size.0, "rows": size.1, "ms": frame_ms, "looks": styles, "frames": frames, "stops": stops, "marks": marks,
     });
-    Ok((html::recorded(&capture.stops, &compress(&data.to_string())?), lab))
+    Ok((html::recording_player_markup(&capture.stops, &compress_to_base64(&data.to_string())?), lab))
 }
 
 /// Compresses and encodes `text` for `DecompressionStream` and `atob`.
-fn compress(text: &str) -> Result<String> {
+fn compress_to_base64(text: &str) -> Result<String> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
     encoder.write_all(text.as_bytes())?;
     Ok(STANDARD.encode(encoder.finish()?))
@@ -109,18 +114,19 @@ struct FrameCapture<'a> {
 
 impl<'a> FrameCapture<'a> {
     fn new(index: &'a RecordingIndex, size: (u16, u16), shades: [Shade; 2]) -> Self {
-        let encoder = Animation::new(size, shades.map(|shade| view_for(Medium::Page, size, shade).theme));
+        let encoder = Animation::new(size, shades.map(|shade| export_view(Medium::Page, size, shade).theme));
         let (frames, stops, marks) = Default::default();
         Self { index, size, shades, encoder, frames, stops, marks, steps_seen: 0, reading: None }
     }
 
     fn capture_frame(&mut self, lab: &Lab) {
-        let picture = |shade| playhead::render_frame(self.index, lab, true, view_for(Medium::Page, self.size, shade));
-        self.frames.push(self.encoder.add(&picture(self.shades[0]), || picture(self.shades[1])));
+        let picture =
+            |shade| playhead::render_frame(self.index, lab, true, export_view(Medium::Page, self.size, shade));
+        self.frames.push(self.encoder.add_frame_and_diff(&picture(self.shades[0]), || picture(self.shades[1])));
     }
 
     /// Captures the next frame, unless playback is paused.
-    fn tick(&mut self, lab: &Lab) {
+    fn capture_frame_unless_paused(&mut self, lab: &Lab) {
         // Skip the time in which the lab waits for the learner.
         let is_idle = |script: &Script| script.is_over() || matches!(script.progress, StepProgress::AwaitingLearner(_));
         match &mut self.reading {
@@ -132,13 +138,13 @@ impl<'a> FrameCapture<'a> {
     }
 
     /// Handles the changes that a message made.
-    fn observe(&mut self, lab: &Lab) {
-        let Some(script) = &lab.shared.script else { return self.mark(lab.shared.now) };
+    fn handle_lab_change(&mut self, lab: &Lab) {
+        let Some(script) = &lab.shared.script else { return self.assign_marks_to_next_frame(lab.shared.now) };
         let reads = matches!(script.progress, StepProgress::Reading(_) | StepProgress::Asking(_));
         if let Some((step, _, seen)) = self.reading.take_if(|(step, ..)| !reads || *step != script.at) {
             self.add_pause_point(step, &seen);
         }
-        self.mark(lab.shared.now);
+        self.assign_marks_to_next_frame(lab.shared.now);
         // The learner went back, or the lab is fast-forwarding to another step and no text is read.
         if script.at + 1 < self.steps_seen || script.is_fast_forwarding() {
             self.steps_seen = script.at;
@@ -158,15 +164,15 @@ impl<'a> FrameCapture<'a> {
 
     /// Adds a pause point for a text and captures its frame.
     fn add_pause_point(&mut self, step: usize, lab: &Lab) {
-        let lab = lab.with_text(step);
-        if let Some(words) = words(&lab) {
+        let lab = lab.snapshot_at_lesson_step(step);
+        if let Some(words) = current_lesson_text(&lab) {
             self.stops.push(PausePoint { step, frame: self.frames.len(), words });
             self.capture_frame(&lab);
         }
     }
 
     /// Points all marks up to `now` at the next frame.
-    fn mark(&mut self, now: Stamp) {
+    fn assign_marks_to_next_frame(&mut self, now: Stamp) {
         let new = self.index.marks.iter().skip(self.marks.len()).take_while(|mark| mark.at <= now);
         self.marks.extend(new.map(|_| self.frames.len()));
     }

@@ -16,7 +16,7 @@ use crate::app::paths;
 static PANICKED: LazyLock<CancellationToken> = LazyLock::new(CancellationToken::new);
 
 /// Installs the panic hook (coloured only on a colour terminal) and the logger.
-pub fn install() {
+pub fn install_panic_hook_and_logger() {
     let dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
     let plain = dumb || !std::io::stderr().is_terminal() || std::env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty());
     let theme = if plain { Theme::new() } else { Theme::dark() };
@@ -30,14 +30,14 @@ pub fn install() {
 }
 
 /// Waits for a panic.
-pub async fn panicked() {
+pub async fn wait_for_panic() {
     PANICKED.cancelled().await;
 }
 
 /// `REPLAB_LOG=debug` writes a log into the state directory. It takes a level, or levels by module: `replab::drive=debug,warn`.
 fn init_logging() {
     let Some(filter) = std::env::var("REPLAB_LOG").ok().and_then(|words| words.parse::<Targets>().ok()) else { return };
-    let Ok(dirs) = paths::dirs() else { return };
+    let Ok(dirs) = paths::xdg_base_dirs() else { return };
     let opened = std::fs::create_dir_all(&dirs.state)
         .and_then(|()| OpenOptions::new().create(true).append(true).open(dirs.state.join("replab.log")));
     match opened {

@@ -8,7 +8,7 @@ use etcetera::BaseStrategy as _;
 use crate::runtime::Dirs;
 
 /// This user's XDG base directories. No home directory is needed if both variables are set.
-pub fn dirs() -> Result<Dirs> {
+pub fn xdg_base_dirs() -> Result<Dirs> {
     let named = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let (cache, state) = match (named("XDG_CACHE_HOME"), named("XDG_STATE_HOME")) {
         (Some(cache), Some(state)) => (cache, state),
@@ -22,16 +22,16 @@ pub fn dirs() -> Result<Dirs> {
 }
 
 /// The directory for the passwords of kept labs.
-pub fn kept_labs() -> Result<PathBuf> {
-    Ok(dirs()?.state.join("kept"))
+pub fn kept_labs_dir() -> Result<PathBuf> {
+    Ok(xdg_base_dirs()?.state.join("kept"))
 }
 
 /// The directory for the sockets of running labs.
-pub fn sockets() -> Result<PathBuf> {
-    Ok(dirs()?.state.join("run"))
+pub fn sockets_dir() -> Result<PathBuf> {
+    Ok(xdg_base_dirs()?.state.join("run"))
 }
 
 /// The directory for recordings made without `--record`.
-pub fn recordings() -> Result<PathBuf> {
-    Ok(dirs()?.state.join("recordings"))
+pub fn recordings_dir() -> Result<PathBuf> {
+    Ok(xdg_base_dirs()?.state.join("recordings"))
 }

@@ -7,7 +7,7 @@ use crate::keys::Seek;
 use crate::model::{Lab, Stamp};
 use crate::recording::keyframes::RecordingSource;
 use crate::recording::{RecordingIndex, RecordingPlayer};
-use crate::ui::past::{NORMAL_SPEED, SPEEDS, share};
+use crate::ui::past::{NORMAL_SPEED, SPEEDS, position_per_mille};
 use crate::ui::view::{Medium, Past};
 use crate::ui::{self, ColourMode, Shade, View};
 
@@ -22,7 +22,7 @@ pub struct Playhead {
 
 impl Playhead {
     /// Creates a playhead paused at `at`.
-    pub fn at(index: &RecordingIndex, source: &impl RecordingSource, at: Stamp) -> Result<Self, String> {
+    pub fn paused_at(index: &RecordingIndex, source: &impl RecordingSource, at: Stamp) -> Result<Self, String> {
         let mut player = RecordingPlayer::default();
         player.seek(index, source, at)?;
         Ok(Self { player, playing: None, speed: NORMAL_SPEED })
@@ -38,8 +38,8 @@ impl Playhead {
     }
 
     /// The playback status for the screen.
-    pub fn position(&self, index: &RecordingIndex, live: bool) -> Past {
-        position(index, self.player.at(), self.is_playing(), self.speed, live)
+    pub fn playback_status(&self, index: &RecordingIndex, live: bool) -> Past {
+        playback_status_at(index, self.player.position(), self.is_playing(), self.speed, live)
     }
 
     /// Advances by the elapsed time, and pauses at the end.
@@ -47,36 +47,36 @@ impl Playhead {
         let Some((since, from)) = self.playing else { return Ok(()) };
         let elapsed_us = since.elapsed().as_secs_f64() * SPEEDS[self.speed] * 1e6;
         self.player.seek(index, source, Stamp(from.0.saturating_add(elapsed_us as u64)))?;
-        if self.player.at() >= index.end() {
+        if self.player.position() >= index.last_message_at() {
             self.playing = None;
         }
         Ok(())
     }
 
     /// Applies a playback control. The caller handles [`Seek::Leave`].
-    pub fn control(
+    pub fn apply_playback_control(
         &mut self,
         control: Seek,
         index: &RecordingIndex,
         source: &impl RecordingSource,
     ) -> Result<(), String> {
-        let here = self.player.at();
+        let here = self.player.position();
         match control {
             Seek::Play if self.is_playing() => self.playing = None,
             Seek::Play => {
-                if here >= index.end() {
+                if here >= index.last_message_at() {
                     self.player.seek(index, source, Stamp(0))?;
                 }
-                self.playing = Some((Instant::now(), self.player.at()));
+                self.playing = Some((Instant::now(), self.player.position()));
             }
             Seek::By(seconds) => self.seek(index, source, Stamp(here.0.saturating_add_signed(seconds * 1_000_000)))?,
             Seek::Step => {
                 self.playing = None;
-                self.player.step(index, source)?;
+                self.player.step_to_next_change(index, source)?;
             }
             Seek::Mark { forward } => {
-                let target = index.mark(here, forward).map(|mark| mark.at);
-                self.seek(index, source, target.unwrap_or(if forward { index.end() } else { Stamp(0) }))?;
+                let target = index.adjacent_mark(here, forward).map(|mark| mark.at);
+                self.seek(index, source, target.unwrap_or(if forward { index.last_message_at() } else { Stamp(0) }))?;
             }
             Seek::Pace { faster } => {
                 let last = SPEEDS.len() - 1;
@@ -84,7 +84,7 @@ impl Playhead {
                 self.playing = self.playing.map(|_| (Instant::now(), here));
             }
             Seek::Home => self.seek(index, source, Stamp(0))?,
-            Seek::End => self.seek(index, source, index.end())?,
+            Seek::End => self.seek(index, source, index.last_message_at())?,
             Seek::Leave => {}
         }
         Ok(())
@@ -92,28 +92,29 @@ impl Playhead {
 
     fn seek(&mut self, index: &RecordingIndex, source: &impl RecordingSource, to: Stamp) -> Result<(), String> {
         self.player.seek(index, source, to)?;
-        self.playing = self.playing.map(|_| (Instant::now(), self.player.at()));
+        self.playing = self.playing.map(|_| (Instant::now(), self.player.position()));
         Ok(())
     }
 }
 
 /// The playback status for the screen at position `at`.
-pub fn position(index: &RecordingIndex, at: Stamp, playing: bool, speed: usize, live: bool) -> Past {
-    let end = index.end();
-    let mut marks: Vec<u16> = index.marks.iter().map(|mark| share(mark.at, end)).collect();
+pub fn playback_status_at(index: &RecordingIndex, at: Stamp, playing: bool, speed: usize, live: bool) -> Past {
+    let end = index.last_message_at();
+    let mut marks: Vec<u16> = index.marks.iter().map(|mark| position_per_mille(mark.at, end)).collect();
     marks.dedup();
-    let last = index.mark(Stamp(at.0.saturating_add(1)), false).map_or(String::new(), |mark| mark.text.clone());
+    let last =
+        index.adjacent_mark(Stamp(at.0.saturating_add(1)), false).map_or(String::new(), |mark| mark.text.clone());
     Past { at, end, playing, speed, live, marks, last }
 }
 
 /// A view for exported frames, independent of this terminal's colours.
-pub(super) fn view_for(medium: Medium, size: (u16, u16), shade: Shade) -> View {
+pub(super) fn export_view(medium: Medium, size: (u16, u16), shade: Shade) -> View {
     View { medium, size, ..View::new(ColourMode::Full, shade) }
 }
 
 /// Renders a recorded lab with the replay clock, so that it can't be mistaken for a running lab.
 pub(super) fn render_frame(index: &RecordingIndex, lab: &Lab, playing: bool, mut view: View) -> Buffer {
-    view.past = Some(position(index, lab.shared.now, playing, NORMAL_SPEED, false));
+    view.past = Some(playback_status_at(index, lab.shared.now, playing, NORMAL_SPEED, false));
     view.sync_with_lesson(lab);
     ui::render_to_buffer(lab, &view)
 }

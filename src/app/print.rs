@@ -10,12 +10,12 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 use tokio::time::sleep;
 
-use crate::app::files::ignoring;
+use crate::app::files::ignore_error_kind;
 use crate::app::terminal::tty::Tty;
 use crate::cli::{EarlyExit, exit};
-use crate::model::basics::text::safe_prose;
+use crate::model::basics::text::escape_keeping_newlines;
 use crate::model::lab::journal::{Actor, JournalEntry};
-use crate::model::locked;
+use crate::model::lock_ignoring_poison;
 
 /// The terminal, while a lab prints there.
 static TERMINAL: Mutex<Option<Tty>> = Mutex::new(None);
@@ -26,23 +26,23 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Runs `work` with terminal output queued, so that a stalled terminal can't block the lab. Then drains the queue, unless a signal arrived.
 pub async fn with_queued_output<T>(work: impl Future<Output = T>, end_signal: impl Future) -> T {
     let tty = Some(io::stdout()).filter(IsTerminal::is_terminal).and_then(|_| Tty::open().ok());
-    locked(&TERMINAL).clone_from(&tty);
+    lock_ignoring_poison(&TERMINAL).clone_from(&tty);
     let done = work.await;
     if let Some(tty) = tty {
         tokio::select! {
-            () = tty.idle() => {}
+            () = tty.wait_until_drained() => {}
             () = async { end_signal.await; sleep(DRAIN_TIMEOUT).await } => {}
         }
         tty.close();
     }
-    *locked(&TERMINAL) = None;
+    *lock_ignoring_poison(&TERMINAL) = None;
     done
 }
 
 fn write_to(mut to: impl Write + IsTerminal, text: &str) -> io::Result<()> {
-    let tty = locked(&TERMINAL).clone();
+    let tty = lock_ignoring_poison(&TERMINAL).clone();
     match tty.filter(|_| to.is_terminal()) {
-        Some(mut tty) => tty.is_idle().and_then(|_| tty.write_all(text.as_bytes())),
+        Some(mut tty) => tty.is_output_drained().and_then(|_| tty.write_all(text.as_bytes())),
         None => to.write_all(text.as_bytes()).and_then(|()| to.flush()),
     }
 }
@@ -65,7 +65,7 @@ fn is_stdout_closed() -> bool {
 
 /// Prints data on standard output. A closed pipe is not an error.
 pub fn print(text: &str) -> io::Result<()> {
-    ignoring(BrokenPipe, write_to(io::stdout().lock(), text))
+    ignore_error_kind(BrokenPipe, write_to(io::stdout().lock(), text))
 }
 
 /// Prints a value as JSON on standard output.
@@ -80,7 +80,7 @@ pub fn print_message(text: &str) -> io::Result<()> {
 
 /// Prints on standard error without a prefix; `text` must include its newlines.
 pub fn print_error(text: &str) -> io::Result<()> {
-    ignoring(BrokenPipe, write_to(io::stderr().lock(), &safe_prose(text)))
+    ignore_error_kind(BrokenPipe, write_to(io::stderr().lock(), &escape_keeping_newlines(text)))
 }
 
 /// Formats a journal entry as a line.

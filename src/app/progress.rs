@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::app::paths;
 use crate::model::Shared;
-use crate::model::basics::text::{plural, safe_text};
+use crate::model::basics::text::{count_with_noun, escape_control_chars};
 use crate::model::lessons::script::{Script, StepKind};
 use crate::scenario::{self, SHIPPED};
 
@@ -48,9 +48,9 @@ impl LessonCompletion {
         };
         let failed = match self.failed {
             0 => String::new(),
-            n => format!(", {} failed", plural(n as u64, "expectation")),
+            n => format!(", {} failed", count_with_noun(n as u64, "expectation")),
         };
-        safe_text(&format!("done {day}{score}{failed}"))
+        escape_control_chars(&format!("done {day}{score}{failed}"))
     }
 }
 
@@ -69,13 +69,14 @@ impl Default for CourseProgress {
 }
 
 /// The saved progress, and a warning if the file is corrupt or unreadable.
-pub fn saved() -> (CourseProgress, Option<String>) {
-    let found = paths::dirs().map_err(io::Error::other).and_then(|dirs| load(&dirs.state));
+pub fn saved_progress_and_warning() -> (CourseProgress, Option<String>) {
+    let found =
+        paths::xdg_base_dirs().map_err(io::Error::other).and_then(|dirs| load_progress_and_warning(&dirs.state));
     found.unwrap_or_else(|why| (CourseProgress::default(), Some(format!("your progress can't be read: {why}"))))
 }
 
 /// Reads the progress file in a directory. A corrupt file is renamed, with a warning.
-pub fn load(dir: &Path) -> io::Result<(CourseProgress, Option<String>)> {
+pub fn load_progress_and_warning(dir: &Path) -> io::Result<(CourseProgress, Option<String>)> {
     let path = dir.join(FILE);
     let bytes = match fs::read(&path) {
         Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok((CourseProgress::default(), None)),
@@ -88,8 +89,9 @@ pub fn load(dir: &Path) -> io::Result<(CourseProgress, Option<String>)> {
     }
     match serde_json::from_slice(&bytes) {
         Ok(CourseProgress { replab_progress, lessons }) => {
-            let renamed =
-                |(name, lesson): (String, LessonCompletion)| (scenario::current_name(&name).to_owned(), lesson);
+            let renamed = |(name, lesson): (String, LessonCompletion)| {
+                (scenario::resolve_renamed_lesson(&name).to_owned(), lesson)
+            };
             Ok((CourseProgress { replab_progress, lessons: lessons.into_iter().map(renamed).collect() }, None))
         }
         Err(why) => {
@@ -108,14 +110,14 @@ fn move_to_backup(path: &Path) -> io::Result<PathBuf> {
     Ok(backup)
 }
 
-/// Records that a lesson was just completed. Returns the warning of [`load`].
+/// Records that a lesson was just completed. Returns the warning of [`load_progress_and_warning`].
 pub fn record_completion(dir: &Path, script: &Script) -> io::Result<Option<String>> {
     fs::create_dir_all(dir)?;
     let lock = File::options().create(true).append(true).open(dir.join(LOCK))?;
     lock.lock()?;
-    let (mut progress, warning) = load(dir)?;
+    let (mut progress, warning) = load_progress_and_warning(dir)?;
     let lesson = progress.lessons.entry(script.name.clone()).or_default();
-    *lesson = LessonCompletion { times: lesson.times.saturating_add(1), ..result_of(script) };
+    *lesson = LessonCompletion { times: lesson.times.saturating_add(1), ..completion_from_script(script) };
     let mut file = tempfile::NamedTempFile::new_in(dir)?;
     serde_json::to_writer_pretty(&mut file, &progress)?;
     file.write_all(b"\n")?;
@@ -124,8 +126,8 @@ pub fn record_completion(dir: &Path, script: &Script) -> io::Result<Option<Strin
     Ok(warning)
 }
 
-fn result_of(script: &Script) -> LessonCompletion {
-    let ((passed, failed), (correct, _)) = (script.tally(), script.score());
+fn completion_from_script(script: &Script) -> LessonCompletion {
+    let ((passed, failed), (correct, _)) = (script.passed_and_failed_counts(), script.correct_and_total_answers());
     let questions = script.steps.iter().filter(|step| matches!(step.kind, StepKind::Ask(_))).count();
     let (done, hints) = (jiff::Timestamp::now().to_string(), script.hints_taken);
     LessonCompletion { done, times: 0, passed, failed, correct, questions, hints }
@@ -139,22 +141,23 @@ pub struct ProgressTracker {
 
 impl ProgressTracker {
     /// Checks whether the lesson is over; returns a warning for the user.
-    pub fn update(&mut self, lab: &Shared) -> Option<String> {
+    pub fn record_if_lesson_completed(&mut self, lab: &Shared) -> Option<String> {
         let over = lab.lesson().filter(|script| script.interactive && script.is_over());
         let Some(script) = over else {
             self.recorded = false;
             return None;
         };
-        if std::mem::replace(&mut self.recorded, true) || !counts(script) {
+        if std::mem::replace(&mut self.recorded, true) || !counts_as_completed(script) {
             return None;
         }
-        let recorded = paths::dirs().map_err(io::Error::other).and_then(|dirs| record_completion(&dirs.state, script));
+        let recorded =
+            paths::xdg_base_dirs().map_err(io::Error::other).and_then(|dirs| record_completion(&dirs.state, script));
         recorded.unwrap_or_else(|why| Some(format!("your progress could not be saved: {why}")))
     }
 }
 
 /// Only completed built-in lessons count: none that was aborted or had chapters skipped.
-fn counts(script: &Script) -> bool {
+fn counts_as_completed(script: &Script) -> bool {
     !script.skipped
         && script.results.len() == script.steps.len()
         && SHIPPED.iter().any(|(name, _)| *name == script.name)
@@ -174,11 +177,11 @@ mod tests {
     #[test]
     fn completions_are_saved_and_counted() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(load(dir.path()).unwrap(), (CourseProgress::default(), None));
+        assert_eq!(load_progress_and_warning(dir.path()).unwrap(), (CourseProgress::default(), None));
         for name in ["01-first-steps", "08-sync-blocks", "01-first-steps"] {
             assert_eq!(record_completion(dir.path(), &script(name)).unwrap(), None);
         }
-        let (progress, warning) = load(dir.path()).unwrap();
+        let (progress, warning) = load_progress_and_warning(dir.path()).unwrap();
         let times: Vec<_> = progress.lessons.iter().map(|(name, l)| (name.as_str(), l.times)).collect();
         assert_eq!((times, warning), (vec![("01-first-steps", 2), ("08-sync-blocks", 1)], None));
         assert!(progress.lessons["08-sync-blocks"].summary().starts_with("done 20"));
@@ -192,11 +195,15 @@ mod tests {
         let intact = fs::read(&path).unwrap();
         for (n, damaged) in [&intact[..intact.len() / 2], b"{}", b"\xff\x00"].into_iter().enumerate() {
             fs::write(&path, damaged).unwrap();
-            let (progress, warning) = load(dir.path()).unwrap();
+            let (progress, warning) = load_progress_and_warning(dir.path()).unwrap();
             let backup = dir.path().join(format!("progress.damaged-{}.json", n + 1));
             assert_eq!((progress, fs::read(&backup).unwrap().as_slice()), (CourseProgress::default(), damaged));
             assert!(warning.unwrap().contains(&backup.display().to_string()));
-            assert_eq!(load(dir.path()).unwrap(), (CourseProgress::default(), None), "reported once");
+            assert_eq!(
+                load_progress_and_warning(dir.path()).unwrap(),
+                (CourseProgress::default(), None),
+                "reported once"
+            );
         }
     }
 
@@ -217,7 +224,7 @@ mod tests {
         let own = script("mine.toml");
         let broken = Script { results: Vec::new(), ..script("01-first-steps") };
         let skipped = Script { skipped: true, ..script("01-first-steps") };
-        assert_eq!([&own, &broken, &skipped].map(counts), [false, false, false]);
-        assert!(counts(&script("01-first-steps")));
+        assert_eq!([&own, &broken, &skipped].map(counts_as_completed), [false, false, false]);
+        assert!(counts_as_completed(&script("01-first-steps")));
     }
 }

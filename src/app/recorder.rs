@@ -56,14 +56,14 @@ pub struct Recorder {
 
 impl Recorder {
     /// Starts a lab's recording, in the `--record` file or among the recent recordings. Only a failure with `--record` is an error.
-    pub fn for_lab(common: &GlobalOptions, opening: &LabConfig, seed: Option<u64>) -> Result<Option<Self>> {
+    pub fn for_lab(common: &GlobalOptions, lab_config: &LabConfig, seed: Option<u64>) -> Result<Option<Self>> {
         let header = Header {
             replab_recording: FORMAT,
             replab: env!("CARGO_PKG_VERSION").to_owned(),
-            lab: opening.lab.clone(),
-            runtime: opening.runtime.clone(),
-            source: opening.source.clone(),
-            title: opening.script.as_ref().map(|script| script.title.clone()),
+            lab: lab_config.lab.clone(),
+            runtime: lab_config.runtime.clone(),
+            source: lab_config.source.clone(),
+            title: lab_config.script.as_ref().map(|script| script.title.clone()),
             started: jiff::Timestamp::now().to_string(),
             seed,
         };
@@ -71,7 +71,7 @@ impl Recorder {
             let started = Self::start(&RecordingTarget::File(path.clone()), header);
             return started.map(Some).wrap_err_with(|| format!("can't record into {}", path.display()));
         }
-        let started = paths::recordings().and_then(|dir| Ok(Self::start(&RecordingTarget::Recent(dir), header)?));
+        let started = paths::recordings_dir().and_then(|dir| Ok(Self::start(&RecordingTarget::Recent(dir), header)?));
         Ok(started.inspect_err(|error| tracing::warn!(%error, "this lab is not recorded")).ok())
     }
 
@@ -81,7 +81,7 @@ impl Recorder {
             RecordingTarget::File(path) => (path.clone(), u64::MAX),
             RecordingTarget::Recent(dir) => {
                 fs::create_dir_all(dir)?;
-                prune(dir)?;
+                prune_old_recordings(dir)?;
                 (dir.join(format!("{}.{EXTENSION}", header.lab)), MAX_FILE_BYTES)
             }
         };
@@ -102,7 +102,7 @@ impl Recorder {
             closed: false,
             full: false,
             chunk: RecordingChunk::default(),
-            chain: ChainLink::of(&bytes),
+            chain: ChainLink::after_header(&bytes),
             written,
             limit,
         })
@@ -117,9 +117,9 @@ impl Recorder {
             self.index.update_marks(&before.shared);
             self.index.start_chunk(before);
         }
-        let full = self.chunk.add(at, msg).map_err(io::Error::from);
+        let full = self.chunk.push_and_check_full(at, msg).map_err(io::Error::from);
         if let Err(error) = full.and_then(|full| if full { self.write_chunk() } else { Ok(()) }) {
-            self.end(error.to_string());
+            self.stop_recording_early(error.to_string());
         }
     }
 
@@ -128,20 +128,20 @@ impl Recorder {
         if self.ended.is_none()
             && let Err(error) = self.write_chunk()
         {
-            self.end(error.to_string());
+            self.stop_recording_early(error.to_string());
         }
     }
 
     fn write_chunk(&mut self) -> io::Result<()> {
-        let Some((entry, bytes)) = self.chunk.seal(self.written, &self.chain) else { return Ok(()) };
+        let Some((entry, bytes)) = self.chunk.take_compressed(self.written, &self.chain) else { return Ok(()) };
         if self.written + bytes.len() as u64 > self.limit {
             self.full = true;
             return Err(io::Error::other(format!("it has reached {} MB", self.limit >> 20)));
         }
         self.file.write_all(&bytes)?;
         self.written += bytes.len() as u64;
-        self.chain.add(&bytes);
-        self.index.push(entry);
+        self.chain.advance_past(&bytes);
+        self.index.push_chunk(entry);
         Ok(())
     }
 
@@ -157,12 +157,12 @@ impl Recorder {
         // A recording that reached its size limit is still complete.
         let complete = self.ended.is_none() || self.full;
         if complete && !std::mem::replace(&mut self.closed, true) {
-            let marked = self.file.write_all(&self.chain.tail());
-            marked.unwrap_or_else(|error| self.end(error.to_string()));
+            let marked = self.file.write_all(&self.chain.encode_end_of_recording());
+            marked.unwrap_or_else(|error| self.stop_recording_early(error.to_string()));
         }
     }
 
-    fn end(&mut self, why: String) {
+    fn stop_recording_early(&mut self, why: String) {
         tracing::warn!(%why, "the recording ends here");
         self.chunk = RecordingChunk::default();
         self.ended = Some(why);
@@ -176,7 +176,7 @@ impl Drop for Recorder {
 }
 
 impl RecordingSource for File {
-    fn chunk(&self, entry: &ChunkLocation) -> io::Result<Vec<u8>> {
+    fn read_chunk_bytes(&self, entry: &ChunkLocation) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; entry.len];
         self.read_exact_at(&mut bytes, entry.offset)?;
         Ok(bytes)
@@ -184,7 +184,7 @@ impl RecordingSource for File {
 }
 
 /// Recordings in a directory, newest first.
-pub fn recordings(dir: &Path) -> Vec<PathBuf> {
+pub fn list_recordings_newest_first(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let ours = entries.map(|e| e.path()).filter(|p| p.extension().is_some_and(|e| e == EXTENSION));
     let mut all: Vec<(std::time::SystemTime, PathBuf)> =
@@ -201,14 +201,14 @@ pub fn read_file_header(path: &Path) -> Result<Header> {
 }
 
 /// Removes the oldest recordings, except those of running labs. Another lab may be pruning concurrently.
-fn prune(dir: &Path) -> io::Result<()> {
+fn prune_old_recordings(dir: &Path) -> io::Result<()> {
     let mut total_bytes = 0;
     let exceeds_limits = |(n, path): (usize, PathBuf)| {
         total_bytes += fs::metadata(&path).map_or(0, |file| file.len());
         (n >= RETAINED_COUNT - 1 || total_bytes > RETAINED_BYTES).then_some(path)
     };
-    let old = recordings(dir).into_iter().enumerate().filter_map(exceeds_limits);
-    old.filter(|path| !is_in_use(path)).try_for_each(|path| files::remove(&path))
+    let old = list_recordings_newest_first(dir).into_iter().enumerate().filter_map(exceeds_limits);
+    old.filter(|path| !is_in_use(path)).try_for_each(|path| files::remove_if_exists(&path))
 }
 
 /// A running lab holds a lock on its recording.
@@ -242,7 +242,7 @@ mod tests {
         player.seek(&recorder.index, &recorder.file, Stamp(19_900_000)).unwrap();
         assert_eq!(player.lab, lab);
         let (reel, end) = RecordingIndex::load(&fs::read(&recorder.path).unwrap()).unwrap();
-        assert_eq!((reel.end(), end), (Stamp(19_900_000), lab));
+        assert_eq!((reel.last_message_at(), end), (Stamp(19_900_000), lab));
     }
 
     #[test]
@@ -252,12 +252,12 @@ mod tests {
         for lab in 0..RETAINED_COUNT + 3 {
             drop(Recorder::start(&RecordingTarget::Recent(dir.path().to_owned()), header(&lab.to_string())).unwrap());
         }
-        assert_eq!(recordings(dir.path()).len(), RETAINED_COUNT);
+        assert_eq!(list_recordings_newest_first(dir.path()).len(), RETAINED_COUNT);
         assert!(dir.path().join("other.txt").exists());
         let large = dir.path().join("large.replab");
         File::create(&large).unwrap().set_len(RETAINED_BYTES).unwrap();
         drop(Recorder::start(&RecordingTarget::Recent(dir.path().to_owned()), header("new")).unwrap());
-        let left = recordings(dir.path());
+        let left = list_recordings_newest_first(dir.path());
         assert!(left.len() == 2 && left.contains(&large), "recordings older than a large one are pruned: {left:?}");
     }
 
@@ -269,7 +269,7 @@ mod tests {
         assert!(running.iter().all(|recorder| recorder.path.exists()));
         drop(running);
         drop(start("new"));
-        assert_eq!(recordings(dir.path()).len(), RETAINED_COUNT);
+        assert_eq!(list_recordings_newest_first(dir.path()).len(), RETAINED_COUNT);
     }
 
     #[test]

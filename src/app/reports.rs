@@ -10,16 +10,21 @@ use crate::recording::RecordingIndex;
 use crate::report::{Report, ReportFormat, html};
 
 /// Writes each report in the format that its extension selects. `recording` gives the lab's recording, if there is one.
-pub fn write(paths: &[PathBuf], report: &Report, lab: &Lab, recording: impl Fn() -> Option<Vec<u8>>) -> Result<()> {
+pub fn write_lab_reports(
+    paths: &[PathBuf],
+    report: &Report,
+    lab: &Lab,
+    recording: impl Fn() -> Option<Vec<u8>>,
+) -> Result<()> {
     let embedded_player = || {
         let bytes = recording()?;
         let (index, _) = RecordingIndex::load(&bytes).ok()?;
-        let (player, _) = page::player(&index, &bytes, page::SIZE, page::SHADES).ok()?;
+        let (player, _) = page::render_player_fragment(&index, &bytes, page::SIZE, page::SHADES).ok()?;
         Some((player, page::html::STYLE))
     };
-    write_each(paths, |format| {
+    write_report_files(paths, |format| {
         if format == ReportFormat::Html {
-            html::page(report, lab, embedded_player())
+            html::render_page(report, lab, embedded_player())
         } else {
             format.render(report, lab)
         }
@@ -27,10 +32,10 @@ pub fn write(paths: &[PathBuf], report: &Report, lab: &Lab, recording: impl Fn()
 }
 
 /// Writes each file in its format. A failure doesn't prevent the other files from being written.
-pub fn write_each(paths: &[PathBuf], text: impl Fn(ReportFormat) -> String) -> Result<()> {
+pub fn write_report_files(paths: &[PathBuf], render_report: impl Fn(ReportFormat) -> String) -> Result<()> {
     let write = |path: &PathBuf| {
         Some(
-            std::fs::write(path, text(ReportFormat::from_path(path)?))
+            std::fs::write(path, render_report(ReportFormat::from_path(path)?))
                 .wrap_err_with(|| format!("can't write {}", path.display())),
         )
     };

@@ -19,8 +19,8 @@ use crate::app::share::Classroom;
 use crate::app::socket::{CommandSocket, PendingRequest, Reply, SocketAction};
 use crate::drive::{self, Context, RoleHolders};
 use crate::keys::KeyInput;
-use crate::model::basics::text::plural;
-use crate::model::commands::{Command, Origin};
+use crate::model::basics::text::count_with_noun;
+use crate::model::commands::{Command, CommandOrigin};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, LabConfig, Msg, WriterPlan};
 use crate::model::work::readers::ReadTargets;
@@ -103,21 +103,21 @@ pub struct LabSession<R: Runtime> {
 
 impl<R: Runtime> LabSession<R> {
     /// Opens a lab and starts creating its nodes.
-    pub fn open(runtime: R, key: TemplateKey, opening: LabConfig, recorder: Option<Recorder>) -> Result<Self> {
+    pub fn open(runtime: R, key: TemplateKey, lab_config: LabConfig, recorder: Option<Recorder>) -> Result<Self> {
         let (out, inbox) = mpsc::channel(INBOX_CAPACITY);
         let context =
-            Context::new(runtime, opening.lab.clone(), key, out.clone()).wrap_err("can't generate passwords")?;
-        context.start_writers(opening.topology.groups().len()).wrap_err("can't start the writers")?;
+            Context::new(runtime, lab_config.lab.clone(), key, out.clone()).wrap_err("can't generate passwords")?;
+        context.start_writers(lab_config.topology.groups().len()).wrap_err("can't start the writers")?;
         let context = Arc::new(context);
         observe::runtime_events::forward_events(&context);
         observe::runtime_events::watch_disk_space(&context);
         let (workload_tx, workload_rx) = mpsc::unbounded_channel();
         drive::spawn_traffic_reporter(&context);
-        drive::watch_walls(&context);
+        drive::watch_for_firewalls(&context);
         tokio::spawn(forward_workload_requests(Arc::clone(&context), workload_rx));
         // Separate from the workload queue, which must not block: asking an engine for addresses is slow.
         let (routings, routed) = mpsc::unbounded_channel();
-        tokio::spawn(route_programs(Arc::clone(&context), routed));
+        tokio::spawn(route_application_endpoints(Arc::clone(&context), routed));
         let mut session = Self {
             lab: Lab::default(),
             context,
@@ -137,12 +137,12 @@ impl<R: Runtime> LabSession<R> {
             classroom: Classroom::default(),
             states: watch::Sender::default(),
         };
-        session.handle(Msg::Open(Box::new(opening)));
+        session.handle_message(Msg::Open(Box::new(lab_config)));
         Ok(session)
     }
 
     /// Opens the lab's control socket in this directory.
-    pub fn listen(&mut self, dir: &Path) -> Result<()> {
+    pub fn open_control_socket(&mut self, dir: &Path) -> Result<()> {
         let description = match self.lab.shared.lesson() {
             Some(script) if SHIPPED.iter().any(|(name, _)| *name == script.name) => {
                 format!("lesson {}", &script.name[..2])
@@ -150,7 +150,7 @@ impl<R: Runtime> LabSession<R> {
             Some(script) => format!("lesson \"{}\"", script.title),
             None => {
                 let nodes: usize = self.lab.iter().map(|group| group.nodes.len()).sum();
-                format!("a sandbox of {}", plural(nodes as u64, "node"))
+                format!("a sandbox of {}", count_with_noun(nodes as u64, "node"))
             }
         };
         self.socket = Some(CommandSocket::open(dir, &self.context.id, self.now(), description)?);
@@ -169,103 +169,109 @@ impl<R: Runtime> LabSession<R> {
     }
 
     /// Updates the model with one message and starts its effects.
-    pub fn handle(&mut self, msg: Msg) {
+    pub fn handle_message(&mut self, msg: Msg) {
         let at = self.now();
         let gap_ms = at.ms_since(std::mem::replace(&mut self.last_message_at, at));
         if gap_ms >= STALL_THRESHOLD_MS && self.lab.shared.stage == LabStage::Live {
-            self.apply(at, Msg::Stalled(gap_ms));
+            self.record_and_apply_message(at, Msg::Stalled(gap_ms));
         }
         let is_tick = msg == Msg::Tick;
-        self.apply(at, msg);
+        self.record_and_apply_message(at, msg);
         if is_tick {
             if !self.states.is_closed() {
                 self.states.send_replace(Arc::new(self.lab.clone()));
             }
             let marks = self.recorder.as_ref().map_or(&[][..], |recorder| &recorder.index.marks);
-            self.classroom.publish(&self.lab, marks, &self.context.secrets());
+            self.classroom.publish_lab_updates(&self.lab, marks, &self.context.secrets());
         }
     }
 
-    fn apply(&mut self, at: Stamp, msg: Msg) {
+    fn record_and_apply_message(&mut self, at: Stamp, msg: Msg) {
         if let Some(recorder) = &mut self.recorder {
             recorder.record(&self.lab, at, &msg);
         }
         // Writes arrive by the thousand and change nothing that a client waits for. A tick may.
-        let routine = msg.is_routine() && msg != Msg::Tick;
+        let routine = msg.can_delay_redraw() && msg != Msg::Tick;
         for effect in update(&mut self.lab, at, msg) {
-            self.execute(0, effect);
+            self.execute_effect(0, effect);
         }
         if self.targets.as_ref().is_some_and(|targets| *targets != routing_targets(&self.lab)) {
-            self.route(None);
+            self.update_endpoint_routing(None);
         }
         if let Some(socket) = self.socket.as_mut().filter(|_| !routine) {
-            socket.answer_finished(&self.lab);
-            self.send_notes();
+            socket.reply_to_finished_commands(&self.lab);
+            self.send_presenter_notes();
         }
         if self.lab.shared.stage != LabStage::Starting {
             for open_request in std::mem::take(&mut self.pending_env_requests) {
-                self.serve(open_request);
+                self.serve_socket_request(open_request);
             }
         }
     }
 
     /// Sends the presenter's notes to the programs that follow them.
-    fn send_notes(&self) {
+    fn send_presenter_notes(&self) {
         let Some(socket) = &self.socket else { return };
-        let mut notes = Notes::of(&self.lab.shared);
+        let mut notes = Notes::for_running_lesson(&self.lab.shared);
         if let Some((notes, projector)) = notes.as_mut().zip(self.projector.as_ref()) {
             notes.class.clone_from(&projector.class);
             notes.shows = projector.overlay.map(str::to_owned);
         }
         if let Some((notes, class)) = notes.as_mut().zip(self.classroom.class_status()) {
-            let vote = self.lab.shared.script.as_ref().and_then(|script| class.vote(script, true));
-            notes.audience = std::iter::once(class.summary()).chain(vote).chain(class.list()).collect();
+            let vote = self.lab.shared.script.as_ref().and_then(|script| class.describe_votes(script, true));
+            notes.audience =
+                std::iter::once(class.attendance_summary()).chain(vote).chain(class.teacher_overview_lines()).collect();
         }
-        socket.send_notes(notes);
+        socket.send_presenter_notes(notes);
     }
 
     /// Records which overlay covers the cluster. Returns the key that another program pressed, once.
-    pub fn projector_key(&mut self, overlay: Option<&'static str>) -> Option<KeyInput> {
+    pub fn sync_overlay_take_remote_key(&mut self, overlay: Option<&'static str>) -> Option<KeyInput> {
         let projector = self.projector.as_mut()?;
         let pressed = projector.pressed.take();
         if std::mem::replace(&mut projector.overlay, overlay) != overlay {
-            self.send_notes();
+            self.send_presenter_notes();
         }
         pressed
     }
 
     /// Submits a command from the user or from the lab itself.
-    pub fn submit(&mut self, command: Command, origin: Origin) {
-        let before = self.lab.shared.journal.written();
+    pub fn submit(&mut self, command: Command, origin: CommandOrigin) {
+        let before = self.lab.shared.journal.total_entries_written();
         let is_examiners = self.lab.shared.is_from_exam(origin);
-        self.handle(Msg::Command(command.clone(), origin));
-        let is_refused = self.lab.shared.journal.since(before).next().is_some_and(|entry| entry.tone == Tone::Bad);
-        if origin != Origin::Lab && !is_examiners && !is_refused {
+        self.handle_message(Msg::Command(command.clone(), origin));
+        let is_refused =
+            self.lab.shared.journal.entries_since(before).next().is_some_and(|entry| entry.tone == Tone::Bad);
+        if origin != CommandOrigin::Lab && !is_examiners && !is_refused {
             self.classroom.record_command(&command);
         }
     }
 
-    fn execute(&mut self, group: usize, effect: Effect) {
+    fn execute_effect(&mut self, group: usize, effect: Effect) {
         match effect {
-            Effect::Run(id, action) => drop(tokio::spawn(drive::run(Arc::clone(&self.context), id, action))),
+            Effect::Run(id, action) => {
+                drop(tokio::spawn(drive::execute_and_report_action(Arc::clone(&self.context), id, action)));
+            }
             Effect::Writer(plan) => drop(self.workload_tx.send(WorkloadRequest::Plan(group, plan))),
             Effect::Readers(orders) => drop(self.workload_tx.send(WorkloadRequest::Reads(group, orders))),
             Effect::Burst(n) => drop(self.workload_tx.send(WorkloadRequest::Burst(group, n))),
             Effect::Heartbeat(node) => self.set_heartbeat(group, node),
-            Effect::Of(group, effect) => self.execute(group, *effect),
-            Effect::Exam(trial, conninfo) => drop(tokio::spawn(shop::examine(self.lab_handle(), trial, conninfo))),
-            Effect::CloseSql => drive::close_sql(&self.context),
+            Effect::Of(group, effect) => self.execute_effect(group, *effect),
+            Effect::Exam(trial, conninfo) => {
+                drop(tokio::spawn(shop::run_trial_and_report_grade(self.lab_handle(), trial, conninfo)));
+            }
+            Effect::CloseSql => drive::close_all_sessions(&self.context),
             Effect::Answer(number, answer) => {
                 if let Some(socket) = &mut self.socket {
-                    socket.answered(number, answer);
+                    socket.record_command_admission(number, answer);
                 }
             }
-            Effect::Probe(every_ms) => self.probe(group, every_ms),
+            Effect::Probe(every_ms) => self.set_probe_interval(group, every_ms),
         }
     }
 
     /// All nodes are probed at the shortest interval that any group requests.
-    fn probe(&mut self, group: usize, every_ms: Option<u64>) {
+    fn set_probe_interval(&mut self, group: usize, every_ms: Option<u64>) {
         match every_ms {
             Some(ms) => drop(self.probes.insert(group, ms)),
             None => drop(self.probes.remove(&group)),
@@ -273,14 +279,14 @@ impl<R: Runtime> LabSession<R> {
         self.detector = None;
         if let Some(every) = self.probes.values().min().copied().map(Duration::from_millis) {
             let stop = self.context.shutdown.child_token();
-            tokio::spawn(drive::probe_all(Arc::clone(&self.context), every, stop.clone()));
+            tokio::spawn(drive::probe_nodes_periodically(Arc::clone(&self.context), every, stop.clone()));
             self.detector = Some(stop.drop_guard());
         }
     }
 
     fn set_heartbeat(&mut self, group: usize, node: Option<NodeName>) {
         self.heartbeats.remove(&group);
-        if let Some(control) = node.and_then(|n| self.context.control(&n).ok()) {
+        if let Some(control) = node.and_then(|n| self.context.control_connection(&n).ok()) {
             let stop = self.context.shutdown.child_token();
             observe::spawn_heartbeat(control, group, stop.clone());
             self.heartbeats.insert(group, stop.drop_guard());
@@ -288,20 +294,20 @@ impl<R: Runtime> LabSession<R> {
     }
 
     /// Waits for messages and handles all that are queued. Returns whether any was not routine.
-    pub async fn next(&mut self) -> bool {
+    pub async fn handle_next_messages(&mut self) -> bool {
         const BATCH_SIZE: usize = 256;
         let mut messages = Vec::with_capacity(BATCH_SIZE);
         tokio::select! {
             // The inbox never closes: `self.context` has a sender.
             _ = self.inbox.recv_many(&mut messages, BATCH_SIZE) => {}
-            Some(open_request) = async { self.socket.as_mut()?.next().await } => {
-                self.serve(open_request);
+            Some(open_request) = async { self.socket.as_mut()?.next_request().await } => {
+                self.serve_socket_request(open_request);
                 return true;
             }
         }
-        let is_notable = messages.iter().any(|msg| !msg.is_routine());
+        let is_notable = messages.iter().any(|msg| !msg.can_delay_redraw());
         for msg in messages {
-            self.handle(msg);
+            self.handle_message(msg);
         }
         is_notable
     }
@@ -316,51 +322,63 @@ impl<R: Runtime> LabSession<R> {
                 return false;
             }
             tokio::select! {
-                _ = self.next() => {}
-                _ = clock.tick() => self.handle(Msg::Tick),
+                _ = self.handle_next_messages() => {}
+                _ = clock.tick() => self.handle_message(Msg::Tick),
             }
         }
         true
     }
 
-    fn serve(&mut self, open_request: PendingRequest) {
+    fn serve_socket_request(&mut self, open_request: PendingRequest) {
         let Some(socket) = &mut self.socket else { return };
         match open_request.action.clone() {
             SocketAction::Command(command) => {
-                let number = socket.register(command.clone(), open_request, &self.lab.shared);
-                self.submit(command, Origin::External(number));
+                let number = socket.register_pending_command(command.clone(), open_request, &self.lab.shared);
+                self.submit(command, CommandOrigin::External(number));
             }
             SocketAction::Env if self.lab.shared.stage == LabStage::Starting => {
-                self.pending_env_requests.push(open_request)
+                self.pending_env_requests.push(open_request);
             }
-            SocketAction::Env => match socket.write_passfile(&self.context.application_passfile()) {
+            SocketAction::Env => match socket.write_passfile(&self.context.application_passfile_text()) {
                 Ok(path) => {
-                    let journal =
-                        self.lab.shared.journal.since(0).map(|entry| print::journal_line(entry).trim_end().to_owned());
+                    let journal = self
+                        .lab
+                        .shared
+                        .journal
+                        .entries_since(0)
+                        .map(|entry| print::journal_line(entry).trim_end().to_owned());
                     let passfile = path.to_string_lossy().into_owned();
-                    self.route(Some(EnvRequest { open_request, passfile, journal: journal.collect() }));
+                    self.update_endpoint_routing(Some(EnvRequest {
+                        open_request,
+                        passfile,
+                        journal: journal.collect(),
+                    }));
                 }
                 Err(why) => open_request.answer(Reply::failed(format!("can't write the password file: {why}"))),
             },
-            SocketAction::Eject(dir) => open_request.answer(eject::write_lab(&self.lab, &dir).into()),
-            SocketAction::Share(address) => open_request.answer(self.classroom.share(&address).into()),
+            SocketAction::Eject(dir) => open_request.answer(eject::eject_lab(&self.lab, &dir).into()),
+            SocketAction::Share(address) => open_request.answer(self.classroom.set_sharing_address(&address).into()),
             SocketAction::Press(key) => open_request.answer(match &mut self.projector {
                 Some(projector) => {
                     projector.pressed = Some(key);
-                    Reply::done()
+                    Reply::empty_success()
                 }
                 None => Reply::failed("this lab has no screen"),
             }),
             SocketAction::Play(key) => {
                 let before = self.lab.shared.script.clone();
-                self.handle(Msg::Play(key));
+                self.handle_message(Msg::Play(key));
                 let moved = self.lab.shared.script != before;
-                open_request.answer(if moved { Reply::done() } else { Reply::failed("no lesson accepts that now") });
+                open_request.answer(if moved {
+                    Reply::empty_success()
+                } else {
+                    Reply::failed("no lesson accepts that now")
+                });
             }
         }
     }
 
-    fn route(&mut self, request: Option<EnvRequest>) {
+    fn update_endpoint_routing(&mut self, request: Option<EnvRequest>) {
         let targets = routing_targets(&self.lab);
         self.targets = Some(targets.clone());
         drop(self.routings.send((targets, request)));
@@ -369,17 +387,17 @@ impl<R: Runtime> LabSession<R> {
     /// Closes the lab and removes all its resources.
     pub async fn close(self) -> Result<()> {
         let context = Arc::clone(&self.context);
-        self.drain_until(async move { drive::close(&context).await }).await
+        self.drain_inbox_until(async move { drive::tear_down_lab(&context).await }).await
     }
 
     /// Closes the lab but leaves its servers running. Returns instructions for reaching and removing them.
-    pub async fn keep(self, dir: PathBuf) -> Result<Vec<String>> {
+    pub async fn close_keeping_servers(self, dir: PathBuf) -> Result<Vec<String>> {
         let context = Arc::clone(&self.context);
-        self.drain_until(async move { drive::keep_servers(&context, &dir).await }).await
+        self.drain_inbox_until(async move { drive::close_lab_keeping_servers(&context, &dir).await }).await
     }
 
     /// Empties the inbox until `work` is done, so that no sender waits. Messages from nodes being removed are not recorded or reported.
-    async fn drain_until<T: Send + 'static>(
+    async fn drain_inbox_until<T: Send + 'static>(
         mut self,
         work: impl Future<Output = Result<T, drive::Failure>> + Send + 'static,
     ) -> Result<T> {
@@ -389,7 +407,7 @@ impl<R: Runtime> LabSession<R> {
         loop {
             tokio::select! {
                 done = &mut closing => return done.wrap_err("closing the lab")?.map_err(|why| eyre!("{why}")),
-                Some(msg) = self.inbox.recv() => self.handle(msg),
+                Some(msg) = self.inbox.recv() => self.handle_message(msg),
             }
         }
     }
@@ -397,9 +415,9 @@ impl<R: Runtime> LabSession<R> {
 
 /// Client applications connect to the first group.
 fn routing_targets(lab: &Lab) -> RoleHolders {
-    let group = lab.first();
+    let group = lab.first_group();
     // A primary that is frozen or cut off keeps its clients waiting, as it would without a lab.
-    let standby = group.nodes.iter().find(|node| node.answers() && node.is_standby());
+    let standby = group.nodes.iter().find(|node| node.is_responding() && node.is_standby());
     RoleHolders { primary: group.primary.clone(), standby: standby.map(|node| node.name.clone()) }
 }
 
@@ -410,23 +428,26 @@ async fn forward_workload_requests<R: Runtime>(
 ) {
     while let Some(request) = requests.recv().await {
         match request {
-            WorkloadRequest::Burst(group, n) => context.burst(group, n),
+            WorkloadRequest::Burst(group, n) => context.write_extra_rows(group, n),
             WorkloadRequest::Plan(group, plan) => context.set_write_plan(group, &plan).await,
             WorkloadRequest::Reads(group, orders) => context.set_read_plan(group, &orders).await,
         }
     }
 }
 
-async fn route_programs<R: Runtime>(context: Arc<Context<R>>, mut routings: mpsc::UnboundedReceiver<Routing>) {
+async fn route_application_endpoints<R: Runtime>(
+    context: Arc<Context<R>>,
+    mut routings: mpsc::UnboundedReceiver<Routing>,
+) {
     while let Some((targets, request)) = routings.recv().await {
         let Some(EnvRequest { open_request, passfile, journal }) = request else {
             context.route_endpoints(&targets).await;
             continue;
         };
-        open_request.answer(match context.addresses(&targets).await {
+        open_request.answer(match context.ensure_endpoint_addresses(&targets).await {
             Ok(all) => {
-                let rows = run::variables(&all, (LESSON_ROLE, DATABASE, &passfile));
-                Reply { journal, rows: rows.into_iter().map(Vec::from).collect(), ..Reply::done() }
+                let rows = run::libpq_env_variables(&all, (LESSON_ROLE, DATABASE, &passfile));
+                Reply { journal, rows: rows.into_iter().map(Vec::from).collect(), ..Reply::empty_success() }
             }
             Err(why) => Reply::failed(why.to_string()),
         });

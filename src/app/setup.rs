@@ -8,7 +8,7 @@ use color_eyre::eyre::{Result, WrapErr};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::TaskTracker;
 
-use crate::app::paths::dirs;
+use crate::app::paths::xdg_base_dirs;
 use crate::app::print::print_message;
 use crate::cli::{GlobalOptions, RelaysChoice};
 use crate::pg::secret::TemplateKey;
@@ -64,14 +64,14 @@ pub struct RuntimeInfo {
 pub struct NoRuntimeError(pub Vec<String>);
 
 /// Finds the requested runtime. Its checks run as tasks of `proofs`, which a cancelled caller awaits so that nothing is left behind.
-pub async fn find(
+pub async fn find_runtime(
     common: &GlobalOptions,
     needs: RuntimeNeeds,
     probes: &TaskTracker,
 ) -> Result<(AnyRuntime, RuntimeInfo)> {
-    let required = Requirements::of(common, needs)?;
-    let dirs = dirs()?;
-    capacity::check_writable(&dirs).map_err(|why| NoRuntimeError(vec![describe("directories", &why)]))?;
+    let required = Requirements::from_options(common, needs)?;
+    let dirs = xdg_base_dirs()?;
+    capacity::check_writable(&dirs).map_err(|why| NoRuntimeError(vec![describe_runtime_error("directories", &why)]))?;
     let lab = owner::new_lab_id();
     let key = TemplateKey::load_or_create(&dirs.cache).wrap_err("can't store the template key")?;
     let info = |kind, source| RuntimeInfo { lab: lab.clone(), kind, source, key: key.clone() };
@@ -79,14 +79,14 @@ pub async fn find(
     // Pulling or building an image takes a minute: try that last if local binaries are allowed too.
     let mut lacks_image = false;
     if required.allows_docker() {
-        match try_docker(&required, &lab, !required.allows_process(), probes).await {
+        match try_docker(&required, &lab, !required.allows_process_runtime(), probes).await {
             Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
             Ok(None) => lacks_image = true,
-            Err(why) => tried.push(describe("docker", &why)),
+            Err(why) => tried.push(describe_runtime_error("docker", &why)),
         }
     }
-    if required.allows_process() {
-        match programs(&required, &dirs, &lab).await {
+    if required.allows_process_runtime() {
+        match find_or_fetch_programs(&required, &dirs, &lab).await {
             Ok(programs) => {
                 let dir = programs.dir().display().to_string();
                 if let Some(first) = tried.first() {
@@ -94,18 +94,18 @@ pub async fn find(
                 }
                 match process_runtime(common, programs, &dirs, &lab).await {
                     Ok(runtime) => return Ok((runtime, info("process", dir))),
-                    Err(why) if lacks_image => tried.push(describe("process", &why)),
-                    Err(why) => return Err(NoRuntimeError(vec![describe("process", &why)]).into()),
+                    Err(why) if lacks_image => tried.push(describe_runtime_error("process", &why)),
+                    Err(why) => return Err(NoRuntimeError(vec![describe_runtime_error("process", &why)]).into()),
                 }
             }
-            Err(why) => tried.push(describe("process", &why)),
+            Err(why) => tried.push(describe_runtime_error("process", &why)),
         }
     }
     if lacks_image {
         match try_docker(&required, &lab, true, probes).await {
             Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
             Ok(None) => {}
-            Err(why) => tried.insert(0, describe("docker", &why)),
+            Err(why) => tried.insert(0, describe_runtime_error("docker", &why)),
         }
     }
     tried.extend(needs.min_version.map(|least| format!("  the lesson needs PostgreSQL {least} or newer")));
@@ -116,7 +116,7 @@ pub async fn find(
 pub fn client_programs() -> Option<Programs> {
     Programs::find(None, VersionRequirement::default())
         .ok()
-        .or_else(|| fetch::fetched(&dirs().ok()?, VersionRequirement::default()))
+        .or_else(|| fetch::find_downloaded_postgres(&xdg_base_dirs().ok()?, VersionRequirement::default()))
 }
 
 /// PostgreSQL's programs on this machine.
@@ -129,40 +129,40 @@ pub(super) enum LocalPrograms {
 
 /// Looks for suitable binaries without downloading anything.
 pub(super) fn find_local_programs(required: &Requirements<'_>, dirs: &Dirs) -> Result<LocalPrograms, RuntimeError> {
-    let wanted = required.versions();
+    let wanted = required.version_requirement();
     let not_found = match Programs::find(required.bin_dir(), wanted) {
         Err(why) if required.bin_dir().is_none() => why,
         found => return found.map(LocalPrograms::Installed),
     };
-    if let Some(programs) = fetch::fetched(dirs, wanted) {
+    if let Some(programs) = fetch::find_downloaded_postgres(dirs, wanted) {
         return Ok(LocalPrograms::Installed(programs));
     }
-    let client = PackageClient::find().filter(|_| !required.common.no_fetch && wanted.is_known());
+    let client = PackageClient::find().filter(|_| !required.common.no_fetch && wanted.accepts_any_supported_version());
     let hint = || format!("{}, or name the directory with --pg-bin", how_to_install(wanted));
     client.map(LocalPrograms::Fetchable).ok_or_else(|| not_found.with_hint(hint()))
 }
 
 /// Like [`find_local_programs`], but fetches them if necessary.
-async fn programs(required: &Requirements<'_>, dirs: &Dirs, lab: &str) -> Result<Programs, RuntimeError> {
-    let (common, wanted) = (required.common, required.versions());
+async fn find_or_fetch_programs(required: &Requirements<'_>, dirs: &Dirs, lab: &str) -> Result<Programs, RuntimeError> {
+    let (common, wanted) = (required.common, required.version_requirement());
     let client = match find_local_programs(required, dirs)? {
         LocalPrograms::Installed(programs) => return Ok(programs),
         LocalPrograms::Fetchable(client) => client,
     };
-    let size = client.megabytes();
-    if client.changes_system() {
+    let size = client.download_size_mb();
+    if client.installs_system_wide() {
         let question = format!("No PostgreSQL here. Let {} install it for this machine ({size} MB)?", client.name);
         if confirm(question).await != Some(true) {
             let refused = RuntimeError::new("find PostgreSQL", "none is installed, and installation was not confirmed");
-            return Err(RuntimeError { hint: install::postgres(None), ..refused });
+            return Err(RuntimeError { hint: install::postgres_install_command(None), ..refused });
         }
     } else {
         let dir = dirs.cache.display();
         print_notice(common, &format!("no PostgreSQL here: {} fetches it into {dir} ({size} MB, once)", client.name));
     }
-    let owner = owner::current(lab.to_owned());
-    fetch::fetch(&client, dirs, &owner, wanted, &progress_printer(common)).await.map_err(|mut why| {
-        why.hint.get_or_insert_with(|| match install::postgres(wanted.exact.or(wanted.minimum)) {
+    let owner = owner::this_process_as_owner(lab.to_owned());
+    fetch::download_postgres(&client, dirs, &owner, wanted, &progress_printer(common)).await.map_err(|mut why| {
+        why.hint.get_or_insert_with(|| match install::postgres_install_command(wanted.exact.or(wanted.minimum)) {
             Some(command) => format!("try again, or: {command}"),
             None => "try again".to_owned(),
         });
@@ -177,7 +177,7 @@ async fn try_docker(
     may_fetch: bool,
     probes: &TaskTracker,
 ) -> Result<Option<(AnyRuntime, String)>, RuntimeError> {
-    let Some((engine, image)) = engine_and_image(required, may_fetch, probes).await? else { return Ok(None) };
+    let Some((engine, image)) = connect_and_obtain_image(required, may_fetch, probes).await? else { return Ok(None) };
     let (source, links) = (image.name.clone(), required.needs.links);
     let runtime = Box::new(docker_runtime(required.common, lab.to_owned(), engine, image));
     let destroy = async |runtime: Box<DockerRuntime>| {
@@ -195,11 +195,11 @@ async fn try_docker(
             destroy(runtime).await;
         }
     });
-    Ok(Some((AnyRuntime::Docker(result.await.map_err(|_| check_aborted())??), source)))
+    Ok(Some((AnyRuntime::Docker(result.await.map_err(|_| aborted_check_error())??), source)))
 }
 
 pub(super) fn docker_runtime(common: &GlobalOptions, lab: String, engine: Engine, image: Image) -> DockerRuntime {
-    DockerRuntime::new(owner::current(lab), engine, image).with_relays(match common.relays {
+    DockerRuntime::new(owner::this_process_as_owner(lab), engine, image).with_relay_mode(match common.relays {
         RelaysChoice::Auto => RelayMode::Auto,
         RelaysChoice::Host => RelayMode::Host,
         RelaysChoice::Sidecar => RelayMode::Sidecar,
@@ -212,24 +212,24 @@ async fn process_runtime(
     dirs: &Dirs,
     lab: &str,
 ) -> Result<AnyRuntime, RuntimeError> {
-    if let Some(warning) = programs.warning() {
+    if let Some(warning) = programs.untested_version_warning() {
         print_notice(common, warning);
     }
-    capacity::check_limits(true)?;
-    let runtime = ProcessRuntime::new(owner::current(lab), dirs, programs)?;
-    if let Err(why) = capacity::check_disk_space(runtime.dir(), common.disk_floor) {
+    capacity::raise_and_check_rlimits(true)?;
+    let runtime = ProcessRuntime::new(owner::this_process_as_owner(lab), dirs, programs)?;
+    if let Err(why) = capacity::check_disk_space(runtime.lab_dir(), common.disk_floor) {
         runtime.destroy_all().await?;
         return Err(why);
     }
     Ok(AnyRuntime::Process(Box::new(runtime)))
 }
 
-fn describe(kind: &str, error: &RuntimeError) -> String {
-    format!("  {kind}: {error}{}", hint(error))
+fn describe_runtime_error(runtime_name: &str, error: &RuntimeError) -> String {
+    format!("  {runtime_name}: {error}{}", format_hint_suffix(error))
 }
 
 /// The error's suggested fix, formatted as a suffix.
-pub(super) fn hint(error: &RuntimeError) -> String {
+pub(super) fn format_hint_suffix(error: &RuntimeError) -> String {
     error.hint.as_ref().map_or(String::new(), |hint| format!("; {hint}"))
 }
 
@@ -241,38 +241,38 @@ fn print_notice(common: &GlobalOptions, text: &str) {
 }
 
 /// A reachable engine, and an image: a local one, else pulled, else built. None: the image isn't here, and `may_get` is false.
-async fn engine_and_image(
+async fn connect_and_obtain_image(
     required: &Requirements<'_>,
     may_fetch: bool,
     probes: &TaskTracker,
 ) -> Result<Option<(Engine, Image)>, RuntimeError> {
     let common = required.common;
-    capacity::check_limits(false)?;
+    capacity::raise_and_check_rlimits(false)?;
     let engine = Engine::connect().await?;
-    if let Some(root) = engine.root_dir().await {
+    if let Some(root) = engine.local_storage_dir().await {
         capacity::check_disk_space(&root, common.disk_floor)?;
     }
     let image = match required.local_image(&engine).await? {
         Some(image) => image,
         None if !may_fetch => return Ok(None),
         None => {
-            let choice = required.image();
+            let choice = required.image_choice();
             required.check_may_fetch(&choice)?;
-            required.validate_image(get_image(common, &engine, &choice).await?)?
+            required.validate_image(pull_or_build_image(common, &engine, &choice).await?)?
         }
     };
     if let Some(warning) = &image.warning {
         print_notice(common, warning);
     }
     if required.needs.freezer
-        && engine.may_lack_freezer().await
-        && let Some(why) = no_freezer(&engine, &image, probes).await?
+        && engine.may_be_unable_to_pause().await
+        && let Some(why) = why_freezing_unsupported(&engine, &image, probes).await?
     {
-        let refusal = RuntimeError::new("play a lesson that freezes nodes", docker::cannot_freeze(&why));
+        let refusal = RuntimeError::new("play a lesson that freezes nodes", docker::cannot_freeze_message(&why));
         return Err(refusal.with_hint("play it as processes: --runtime process"));
     }
     if required.needs.cpu_limits
-        && let Some((why, hint)) = engine.cpu_limit_unsupported().await
+        && let Some((why, hint)) = engine.cpu_limit_problem_and_hint().await
     {
         let what = "play a lesson that limits each server's CPU time";
         let why = format!("this engine can't limit a container's CPU time: {why}");
@@ -282,24 +282,31 @@ async fn engine_and_image(
 }
 
 /// Why containers of this image can't be frozen, if so. Runs as a task of `proofs`, which a cancelled caller awaits.
-pub(super) async fn no_freezer(
+pub(super) async fn why_freezing_unsupported(
     engine: &Engine,
     image: &Image,
     probes: &TaskTracker,
 ) -> Result<Option<String>, RuntimeError> {
     let (engine, image) = (engine.clone(), image.clone());
-    probes.spawn(async move { docker::no_freezer(&engine, &image).await }).await.map_err(|_| check_aborted())?
+    probes
+        .spawn(async move { docker::probe_freeze_refusal(&engine, &image).await })
+        .await
+        .map_err(|_| aborted_check_error())?
 }
 
 /// The error for an aborted check.
-pub(super) fn check_aborted() -> RuntimeError {
+pub(super) fn aborted_check_error() -> RuntimeError {
     RuntimeError::new("check the engine", "the check was aborted")
 }
 
 /// Pulls an image, and builds it if that fails. replab's own images are in no registry, so they are built directly.
-async fn get_image(common: &GlobalOptions, engine: &Engine, choice: &ImageChoice) -> Result<Image, RuntimeError> {
+async fn pull_or_build_image(
+    common: &GlobalOptions,
+    engine: &Engine,
+    choice: &ImageChoice,
+) -> Result<Image, RuntimeError> {
     let progress = progress_printer(common);
-    let own = choice.buildable();
+    let own = choice.as_local_build();
     let why = match &choice.explicit {
         Some(name) if own.is_some() => {
             RuntimeError::new(format!("use image {name}"), "it isn't here, and no registry has it")
@@ -317,7 +324,7 @@ async fn get_image(common: &GlobalOptions, engine: &Engine, choice: &ImageChoice
         }
     };
     let to_build = own.as_ref().unwrap_or(choice);
-    if let Some(refusal) = docker::build_refusal(to_build) {
+    if let Some(refusal) = docker::why_image_cannot_be_built(to_build) {
         let hint = why.hint.map_or(refusal.clone(), |hint| format!("{hint}; {refusal}"));
         return Err(RuntimeError { hint: Some(hint), ..why });
     }
@@ -336,10 +343,10 @@ async fn confirm(question: String) -> Option<bool> {
     if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
         return None;
     }
-    Some(tokio::task::spawn_blocking(move || prompt(&question)).await.unwrap_or(false))
+    Some(tokio::task::spawn_blocking(move || prompt_yes_no(&question)).await.unwrap_or(false))
 }
 
-fn prompt(question: &str) -> bool {
+fn prompt_yes_no(question: &str) -> bool {
     let mut answer = String::new();
     let asked = write!(io::stderr(), "{question} [Y/n] ").and_then(|()| io::stdin().read_line(&mut answer));
     asked.is_ok() && !answer.trim().to_ascii_lowercase().starts_with('n')

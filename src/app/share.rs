@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use crate::cli::GlobalOptions;
 use crate::model::commands::Command;
-use crate::model::{Lab, locked};
+use crate::model::{Lab, lock_ignoring_poison};
 use crate::pg::secret::Secret;
 use crate::recording::keyframes::Mark;
 use crate::ui::View;
@@ -36,22 +36,22 @@ struct ClassroomState {
 
 impl Classroom {
     /// Applies `--share` and `--join`, once. Returns a message for the user; the error says why an address doesn't work.
-    pub async fn start(&self, common: &GlobalOptions) -> Result<Option<String>, String> {
-        if locked(&self.0).started {
+    pub async fn apply_share_and_join_options(&self, common: &GlobalOptions) -> Result<Option<String>, String> {
+        if lock_ignoring_poison(&self.0).started {
             return Ok(None);
         }
         if let Some(address) = &common.join {
             let pair = PairReporter::join(address).await?;
-            locked(&self.0).pair = Some(pair);
+            lock_ignoring_poison(&self.0).pair = Some(pair);
         }
-        let message = common.share.as_ref().map(|address| self.share(address)).transpose()?;
-        locked(&self.0).started = true;
+        let message = common.share.as_ref().map(|address| self.set_sharing_address(address)).transpose()?;
+        lock_ignoring_poison(&self.0).started = true;
         Ok(message)
     }
 
     /// Starts sharing at `address`, stops for `off`, or only reports the address if it is empty. Returns a message for the user.
-    pub fn share(&self, address: &str) -> Result<String, String> {
-        let mut state = locked(&self.0);
+    pub fn set_sharing_address(&self, address: &str) -> Result<String, String> {
+        let mut state = lock_ignoring_poison(&self.0);
         match (address, &state.presenter) {
             ("off", _) => {
                 state.presenter = None;
@@ -61,57 +61,58 @@ impl Classroom {
             (_, Some((server, _))) => return Err(format!("the lab is shared at {}: `share off` first", server.url())),
             (_, None) => state.presenter = Some((ShareServer::start(address)?, Broadcast::new())),
         }
-        let unshared = || format!("the lab is not shared. Name an address of this machine: share {}", own_address());
+        let unshared =
+            || format!("the lab is not shared. Name an address of this machine: share {}", default_route_ip());
         let message = state.presenter.as_ref().ok_or_else(unshared)?.0.describe();
         state.show_invite = true;
         Ok(message)
     }
 
     /// Sends pending updates to viewers and to the teacher's list. `secrets` must never be sent.
-    pub fn publish(&self, lab: &Lab, marks: &[Mark], secrets: &[&Secret]) {
-        let mut state = locked(&self.0);
+    pub fn publish_lab_updates(&self, lab: &Lab, marks: &[Mark], secrets: &[&Secret]) {
+        let mut state = lock_ignoring_poison(&self.0);
         if let Some((server, broadcast)) = &mut state.presenter {
-            locked(&server.site.audience).follow(lab);
-            broadcast.send(lab, marks, secrets, &server.site.events);
+            lock_ignoring_poison(&server.site.audience).sync_with_lab(lab);
+            broadcast.send_event_if_due(lab, marks, secrets, &server.site.events);
         }
         if let Some(pair) = &mut state.pair {
-            pair.follow(lab);
+            pair.sync_lesson_progress(lab);
         }
     }
 
     /// Syncs the viewers' view with this screen, and shows the class status on it. Returns whether to display the address now.
     pub fn sync_view(&self, view: &mut View) -> bool {
         view.audience = self.class_status();
-        let mut state = locked(&self.0);
-        view.pair = state.pair.as_ref().map(PairReporter::status);
+        let mut state = lock_ignoring_poison(&self.0);
+        view.pair = state.pair.as_ref().map(PairReporter::status_text);
         if let Some((_, broadcast)) = &mut state.presenter {
-            broadcast.mirror(view);
+            broadcast.mirror_presenter_focus(view);
         }
         std::mem::take(&mut state.show_invite)
     }
 
     /// The class status for the presenter; None while nothing is shared.
     pub fn class_status(&self) -> Option<ClassStatus> {
-        locked(&self.0).presenter.as_ref().map(|(server, _)| server.class_status())
+        lock_ignoring_poison(&self.0).presenter.as_ref().map(|(server, _)| server.class_status())
     }
 
     /// Records a learner's command as part of their solution.
     pub fn record_command(&self, command: &Command) {
-        if let Some(pair) = &mut locked(&self.0).pair {
+        if let Some(pair) = &mut lock_ignoring_poison(&self.0).pair {
             pair.record_command(command);
         }
     }
 
     /// Toggles this pair's "stuck" flag in the teacher's list.
-    pub fn toggle_stuck(&self) {
-        if let Some(pair) = &locked(&self.0).pair {
-            pair.toggle_stuck();
+    pub fn toggle_stuck_flag(&self) {
+        if let Some(pair) = &lock_ignoring_poison(&self.0).pair {
+            pair.toggle_stuck_flag();
         }
     }
 }
 
 /// This machine's address on its default route, to suggest. Connecting a UDP socket only asks the routing table, and sends nothing.
-pub fn own_address() -> IpAddr {
+pub fn default_route_ip() -> IpAddr {
     let routed = || {
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
         socket.connect((Ipv4Addr::new(203, 0, 113, 1), 9))?;

@@ -29,7 +29,7 @@ impl SignalListener {
     }
 
     /// Waits for the signal; forever if it can't be caught. Cancel safe.
-    pub async fn next(&mut self) {
+    pub async fn wait_for_signal(&mut self) {
         match &mut self.0 {
             Some(stream) => drop(stream.recv().await),
             None => pending().await,
@@ -38,43 +38,43 @@ impl SignalListener {
 }
 
 /// Installs the handlers immediately, not on first poll: from now on a signal resolves this future instead of killing the program.
-pub fn shutdown() -> ShutdownSignal {
-    let signalled = signalled();
+pub fn install_shutdown_handlers() -> ShutdownSignal {
+    let signalled = exit_code_on_signal();
     Box::pin(async move {
         tokio::select! {
             code = signalled => code,
-            () = crate::app::panics::panicked() => 101,
+            () = crate::app::panics::wait_for_panic() => 101,
         }
     })
 }
 
-fn signalled() -> impl Future<Output = u8> + Send {
+fn exit_code_on_signal() -> impl Future<Output = u8> + Send {
     let [mut interrupt, mut terminate, mut hangup] = [Signal::INT, Signal::TERM, Signal::HUP].map(SignalListener::new);
     async move {
         tokio::select! {
-            () = interrupt.next() => exit::INTERRUPTED,
-            () = terminate.next() => exit::TERMINATED,
-            () = hangup.next() => exit::HUNG_UP,
+            () = interrupt.wait_for_signal() => exit::INTERRUPTED,
+            () = terminate.wait_for_signal() => exit::TERMINATED,
+            () = hangup.wait_for_signal() => exit::HUNG_UP,
         }
     }
 }
 
 /// The result of `work`, or an [`EarlyExit`] if `ended` comes first.
-pub async fn until_shutdown<T>(work: impl Future<Output = Result<T>>, shutdown: &mut ShutdownSignal) -> Result<T> {
+pub async fn run_until_shutdown<T>(work: impl Future<Output = Result<T>>, shutdown: &mut ShutdownSignal) -> Result<T> {
     tokio::select! {
         done = work => done,
         code = shutdown => Err(EarlyExit(code).into()),
     }
 }
 
-/// Like [`until_shutdown`], but a signal first waits for the tasks of `proofs`, so that nothing is left behind. Another signal ends that wait.
-pub async fn with_probes<T>(
+/// Like [`run_until_shutdown`], but a signal first waits for the tasks of `proofs`, so that nothing is left behind. Another signal ends that wait.
+pub async fn run_until_shutdown_join_probes<T>(
     work: impl Future<Output = Result<T>>,
     shutdown: &mut ShutdownSignal,
     probes: &TaskTracker,
 ) -> Result<T> {
-    let done = until_shutdown(work, shutdown).await;
-    if done.as_ref().is_err_and(Report::is::<EarlyExit>) && !wait_for_probes(probes, signalled()).await {
+    let done = run_until_shutdown(work, shutdown).await;
+    if done.as_ref().is_err_and(Report::is::<EarlyExit>) && !wait_for_probes(probes, exit_code_on_signal()).await {
         // Standard error may be closed by now.
         drop(print_message("replab clean removes what is left"));
     }
@@ -82,12 +82,12 @@ pub async fn with_probes<T>(
 }
 
 /// Waits for the tasks of `proofs`, until `again` resolves or the time limit is reached; true if they finished.
-async fn wait_for_probes(probes: &TaskTracker, again: impl Future<Output = u8>) -> bool {
+async fn wait_for_probes(probes: &TaskTracker, second_signal: impl Future<Output = u8>) -> bool {
     probes.close();
     tokio::select! {
         biased;
         finished = timeout(PROBE_TIMEOUT, probes.wait()) => finished.is_ok(),
-        _ = again => false,
+        _ = second_signal => false,
     }
 }
 

@@ -32,7 +32,7 @@ use crate::model::{Lab, Model, OpId, Shared, Stamp};
 use crate::runtime::owner;
 use crate::ui::notes::Notes;
 
-pub use directory::{KIND, leftovers, reachable, remove};
+pub use directory::{KIND, list_reachable_labs, list_socket_leftovers, remove_stale_socket};
 
 /// The version of the protocol.
 pub const VERSION: u64 = 1;
@@ -114,7 +114,7 @@ pub struct Reply {
 
 impl Reply {
     /// A success with no output.
-    pub fn done() -> Self {
+    pub fn empty_success() -> Self {
         Self { ok: true, ..Self::default() }
     }
 
@@ -126,7 +126,7 @@ impl Reply {
 /// Converts a message for the journal, or an error.
 impl From<Result<String, String>> for Reply {
     fn from(result: Result<String, String>) -> Self {
-        result.map_or_else(Self::failed, |message| Self { journal: vec![message], ..Self::done() })
+        result.map_or_else(Self::failed, |message| Self { journal: vec![message], ..Self::empty_success() })
     }
 }
 
@@ -153,10 +153,10 @@ impl FromStr for SocketAction {
         if text.trim() == "env" {
             return Ok(Self::Env);
         }
-        if let Some(dir) = keys::eject_argument(text) {
+        if let Some(dir) = keys::parse_eject_directory(text) {
             return Ok(Self::Eject(dir.into()));
         }
-        if let Some(address) = keys::share_argument(text) {
+        if let Some(address) = keys::parse_share_argument(text) {
             return Ok(Self::Share(address.to_owned()));
         }
         let command = text.parse::<Command>().map(Self::Command);
@@ -211,11 +211,11 @@ struct SocketService {
 impl CommandSocket {
     /// Opens the socket of a lab of this `age`. Must be called inside a tokio runtime.
     pub fn open(dir: &Path, lab: &str, age: Stamp, description: String) -> io::Result<Self> {
-        make_private(dir)?;
+        create_private_dir(dir)?;
         let path = dir.join(format!("{lab}.{EXTENSION}"));
         let listener = UnixListener::bind(&path)?;
         fs::set_permissions(&path, Permissions::from_mode(0o600))?;
-        fs::write(path.with_extension(OWNER_EXTENSION), json_line(&owner::current(lab)))?;
+        fs::write(path.with_extension(OWNER_EXTENSION), json_line(&owner::this_process_as_owner(lab)))?;
         let started = jiff::Timestamp::now() - jiff::SignedDuration::from_micros(age.0.cast_signed());
         let replab = env!("CARGO_PKG_VERSION").to_owned();
         let greeting =
@@ -225,7 +225,7 @@ impl CommandSocket {
         let (notes, seen) = watch::channel(None);
         let stop = CancellationToken::new();
         let service = SocketService { greeting, requests: out, notes: seen, stop: stop.clone() };
-        tokio::spawn(listen(listener, service));
+        tokio::spawn(accept_clients(listener, service));
         Ok(Self { path, requests, waiting: BTreeMap::new(), next: 0, notes, stop })
     }
 
@@ -242,20 +242,21 @@ impl CommandSocket {
         Ok(path)
     }
 
-    pub async fn next(&mut self) -> Option<PendingRequest> {
+    pub async fn next_request(&mut self) -> Option<PendingRequest> {
         self.requests.recv().await
     }
 
     /// Registers a command that the model is about to get. Returns its number.
-    pub fn register(&mut self, command: Command, request: PendingRequest, lab: &Shared) -> u64 {
+    pub fn register_pending_command(&mut self, command: Command, request: PendingRequest, lab: &Shared) -> u64 {
         let number = self.next;
         self.next += 1;
-        self.waiting.insert(number, PendingCommand { request, command, ops: None, from: lab.journal.written() });
+        self.waiting
+            .insert(number, PendingCommand { request, command, ops: None, from: lab.journal.total_entries_written() });
         number
     }
 
     /// The model accepted the command as these operations, or refused it.
-    pub fn answered(&mut self, number: u64, answer: Result<Vec<OpId>, String>) {
+    pub fn record_command_admission(&mut self, number: u64, answer: Result<Vec<OpId>, String>) {
         let Entry::Occupied(mut waiting) = self.waiting.entry(number) else { return };
         match answer {
             Ok(ops) => waiting.get_mut().ops = Some(ops),
@@ -264,18 +265,18 @@ impl CommandSocket {
     }
 
     /// Answers the clients whose commands have finished.
-    pub fn answer_finished(&mut self, lab: &Lab) {
+    pub fn reply_to_finished_commands(&mut self, lab: &Lab) {
         let is_finished = |w: &PendingCommand| {
             w.ops.as_ref().is_some_and(|ops| ops.iter().all(|id| !lab.shared.ops.contains_key(id)))
         };
         for (_, waiting) in self.waiting.extract_if(.., |_, waiting| is_finished(waiting)) {
-            let reply = reply(lab, &waiting);
+            let reply = build_command_reply(lab, &waiting);
             waiting.request.answer(reply);
         }
     }
 
     /// Sends the notes to the clients that follow them, if they have changed.
-    pub fn send_notes(&self, notes: Option<Notes>) {
+    pub fn send_presenter_notes(&self, notes: Option<Notes>) {
         self.notes.send_if_modified(|sent| std::mem::replace(sent, notes) != *sent);
     }
 }
@@ -283,20 +284,23 @@ impl CommandSocket {
 impl Drop for CommandSocket {
     fn drop(&mut self) {
         self.stop.cancel();
-        drop(directory::remove_all(&self.path));
+        drop(directory::remove_socket_and_its_files(&self.path));
     }
 }
 
-fn reply(lab: &Lab, waiting: &PendingCommand) -> Reply {
+fn build_command_reply(lab: &Lab, waiting: &PendingCommand) -> Reply {
     let ops = waiting.ops.as_deref().unwrap_or_default();
-    let entries =
-        lab.shared.journal.since(waiting.from).filter(|entry| matches!(entry.actor, Actor::Lab | Actor::External));
+    let entries = lab
+        .shared
+        .journal
+        .entries_since(waiting.from)
+        .filter(|entry| matches!(entry.actor, Actor::Lab | Actor::External));
     let journal = entries.map(|entry| print::journal_line(entry).trim_end().to_owned()).collect();
     let answers: Vec<_> = ops.iter().filter_map(|id| lab.shared.sql_results.get(id)).collect();
     let failed = ops.iter().find_map(|id| lab.shared.finished_ops.get(id).cloned().flatten());
     let refused =
         answers.iter().find_map(|a| a.error.as_ref()).map(|(state, text)| format!("SQLSTATE {state}: {text}"));
-    let error = failed.or(refused).or_else(|| guarantee_violation(lab.first(), &waiting.command));
+    let error = failed.or(refused).or_else(|| guarantee_violation(lab.first_group(), &waiting.command));
     let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "NULL".to_owned());
     let mut rows = Vec::new();
     for answer in answers.into_iter().filter(|a| !a.columns.is_empty()) {
@@ -315,10 +319,10 @@ fn guarantee_violation(model: Model, command: &Command) -> Option<String> {
     }
 }
 
-fn make_private(dir: &Path) -> io::Result<()> {
+fn create_private_dir(dir: &Path) -> io::Result<()> {
     // Only this directory is private: the servers' users need access to others in the state directory.
     fs::create_dir_all(dir.parent().unwrap_or(dir))?;
-    files::ignoring(io::ErrorKind::AlreadyExists, DirBuilder::new().mode(0o700).create(dir))?;
+    files::ignore_error_kind(io::ErrorKind::AlreadyExists, DirBuilder::new().mode(0o700).create(dir))?;
     let meta = fs::symlink_metadata(dir)?;
     if !meta.is_dir() || meta.uid() != geteuid().as_raw() {
         return Err(io::Error::other(format!("{} is not a directory owned by this user", dir.display())));
@@ -331,7 +335,7 @@ pub fn json_line(value: &impl Serialize) -> String {
     serde_json::to_string(value).unwrap_or_default() + "\n"
 }
 
-async fn listen(listener: UnixListener, service: SocketService) {
+async fn accept_clients(listener: UnixListener, service: SocketService) {
     let permits = Arc::new(Semaphore::new(MAX_CLIENTS));
     while let Some(client) = service.stop.run_until_cancelled(listener.accept()).await {
         let (Ok((stream, _)), Ok(permit)) = (client, Arc::clone(&permits).try_acquire_owned()) else {
@@ -342,7 +346,7 @@ async fn listen(listener: UnixListener, service: SocketService) {
         let service = service.clone();
         tokio::spawn(async move {
             let stop = service.stop.clone();
-            if let Some(Err(error)) = stop.run_until_cancelled(serve(stream, service)).await {
+            if let Some(Err(error)) = stop.run_until_cancelled(serve_client(stream, service)).await {
                 tracing::debug!(%error, "socket client failed");
             }
             drop(permit);
@@ -350,7 +354,7 @@ async fn listen(listener: UnixListener, service: SocketService) {
     }
 }
 
-async fn serve(stream: UnixStream, mut service: SocketService) -> io::Result<()> {
+async fn serve_client(stream: UnixStream, mut service: SocketService) -> io::Result<()> {
     let uid = stream.peer_cred()?.uid();
     if uid != geteuid().as_raw() && uid != 0 {
         return Ok(());
@@ -362,7 +366,7 @@ async fn serve(stream: UnixStream, mut service: SocketService) -> io::Result<()>
     if first.is_empty() {
         return Ok(());
     }
-    send(&mut out, &service.greeting).await?;
+    write_with_timeout(&mut out, &service.greeting).await?;
     let action = match parse_request(&first) {
         Ok(RequestBody::Notes) => return stream_notes(&mut out, &mut service.notes).await,
         Ok(RequestBody::Do(text)) => text.parse(),
@@ -372,26 +376,26 @@ async fn serve(stream: UnixStream, mut service: SocketService) -> io::Result<()>
     };
     let action = match action {
         Ok(action) => action,
-        Err(why) => return send(&mut out, &json_line(&SocketResponse::Refused(why))).await,
+        Err(why) => return write_with_timeout(&mut out, &json_line(&SocketResponse::Refused(why))).await,
     };
     let (reply, answer) = oneshot::channel();
     let sent = service.requests.send(PendingRequest { action, reply }).await;
     // If the lab has ended, the closed connection notifies the client.
     let (Ok(()), Ok(reply)) = (sent, answer.await) else { return Ok(()) };
-    send(&mut out, &json_line(&SocketResponse::Done(reply))).await
+    write_with_timeout(&mut out, &json_line(&SocketResponse::Done(reply))).await
 }
 
-fn parse_request(first: &[u8]) -> Result<RequestBody, String> {
-    let request = parse_versioned(first, "not a replab request")?;
+fn parse_request(first_line: &[u8]) -> Result<RequestBody, String> {
+    let request = parse_versioned_line(first_line, "not a replab request")?;
     let request: SocketRequest =
         serde_json::from_value(request).map_err(|why| format!("unsupported request: {why}"))?;
     Ok(request.body)
 }
 
 /// Parses either side's first line, if it has this protocol version. `foreign` is the error for a line without a version.
-pub fn parse_versioned(first: &[u8], foreign: &str) -> Result<Value, String> {
-    let value: Value = serde_json::from_slice(first).map_err(|_| foreign)?;
-    match value["replab_socket"].as_u64().ok_or(foreign)? {
+pub fn parse_versioned_line(first_line: &[u8], missing_version_error: &str) -> Result<Value, String> {
+    let value: Value = serde_json::from_slice(first_line).map_err(|_| missing_version_error)?;
+    match value["replab_socket"].as_u64().ok_or(missing_version_error)? {
         VERSION => Ok(value),
         other => Err(format!(
             "socket protocol version {other} is not supported, only {VERSION}: use the replab that opened the lab"
@@ -403,12 +407,12 @@ async fn stream_notes(out: &mut OwnedWriteHalf, notes: &mut watch::Receiver<Opti
     notes.mark_changed();
     while notes.changed().await.is_ok() {
         let now = notes.borrow_and_update().clone();
-        send(out, &json_line(&SocketResponse::Notes(now))).await?;
+        write_with_timeout(out, &json_line(&SocketResponse::Notes(now))).await?;
     }
     Ok(())
 }
 
-async fn send(out: &mut OwnedWriteHalf, text: &str) -> io::Result<()> {
+async fn write_with_timeout(out: &mut OwnedWriteHalf, text: &str) -> io::Result<()> {
     timeout(SEND_TIMEOUT, out.write_all(text.as_bytes())).await?
 }
 

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::app::paths;
 use crate::app::socket::{self, Greeting, Reply, RequestBody, SocketRequest, SocketResponse, VERSION};
 use crate::cli::UsageError;
-use crate::model::safe_text;
+use crate::model::escape_control_chars;
 use crate::ui::notes::Notes;
 
 /// Time for a lab's first line: a running lab responds immediately.
@@ -33,15 +33,19 @@ pub struct LabConnection {
 
 impl LabConnection {
     /// Connects to the named lab, else to the only one; for notes, to the only one that plays a lesson.
-    pub async fn open(wanted: Option<&str>, body: RequestBody) -> Result<Self> {
-        let running = socket::reachable(&paths::sockets()?);
-        let is_choice = wanted.is_none() && running.len() > 1;
+    pub async fn open(lab_id: Option<&str>, body: RequestBody) -> Result<Self> {
+        let running = socket::list_reachable_labs(&paths::sockets_dir()?);
+        let is_choice = lab_id.is_none() && running.len() > 1;
         let mut labs = Vec::new();
         for (lab, path) in running {
             let probe = if is_choice { Self::connect(&lab, &path, RequestBody::Notes).await.ok() } else { None };
-            labs.push((lab, path, probe.map_or(String::new(), |connection| safe_text(&connection.description))));
+            labs.push((
+                lab,
+                path,
+                probe.map_or(String::new(), |connection| escape_control_chars(&connection.description)),
+            ));
         }
-        let (lab, path) = choose_lab(wanted, body == RequestBody::Notes, labs)?;
+        let (lab, path) = choose_lab(lab_id, body == RequestBody::Notes, labs)?;
         Self::connect(&lab, &path, body).await
     }
 
@@ -62,7 +66,7 @@ impl LabConnection {
     }
 
     /// None when the lab has ended.
-    async fn next(&mut self) -> Option<SocketResponse> {
+    async fn next_response(&mut self) -> Option<SocketResponse> {
         loop {
             let text = self.lines.next_line().await.ok().flatten()?;
             // Skip a message that only a later version knows.
@@ -73,16 +77,16 @@ impl LabConnection {
     }
 
     /// The next notes; None when the lab has ended.
-    pub async fn notes(&mut self) -> Option<Option<Notes>> {
+    pub async fn next_presenter_notes(&mut self) -> Option<Option<Notes>> {
         loop {
-            if let SocketResponse::Notes(notes) = self.next().await? {
+            if let SocketResponse::Notes(notes) = self.next_response().await? {
                 return Some(notes);
             }
         }
     }
 
     /// The lab's age in microseconds.
-    pub fn age(&self) -> u64 {
+    pub fn lab_age_us(&self) -> u64 {
         u64::try_from(jiff::Timestamp::now().duration_since(self.started).as_micros()).unwrap_or(0)
     }
 }
@@ -90,7 +94,7 @@ impl LabConnection {
 /// Chooses among the running labs, each given with its description.
 fn choose_lab<T>(
     wanted: Option<&str>,
-    notes: bool,
+    for_presenter_notes: bool,
     mut running: Vec<(String, T, String)>,
 ) -> Result<(String, T), UsageError> {
     if running.is_empty() {
@@ -105,41 +109,45 @@ fn choose_lab<T>(
     let at = match (wanted, running.len(), lessons.next(), lessons.next()) {
         (Some(wanted), ..) => {
             let at = running.iter().position(|(lab, ..)| lab == wanted);
-            at.ok_or_else(|| UsageError(format!("no lab {} is running; running labs: {all}", safe_text(wanted))))?
+            at.ok_or_else(|| {
+                UsageError(format!("no lab {} is running; running labs: {all}", escape_control_chars(wanted)))
+            })?
         }
         (None, 1, ..) => 0,
-        (None, _, Some((at, _)), None) if notes => at,
+        (None, _, Some((at, _)), None) if for_presenter_notes => at,
         _ => return Err(UsageError(format!("several labs are running: {all}; choose one: --lab {}", running[0].0))),
     };
     let (lab, path, _) = running.swap_remove(at);
     Ok((lab, path))
 }
 
-fn parse_greeting(first: &str) -> Result<Greeting, String> {
-    let greeting = socket::parse_versioned(first.as_bytes(), "unrecognised response")?;
+fn parse_greeting(first_line: &str) -> Result<Greeting, String> {
+    let greeting = socket::parse_versioned_line(first_line.as_bytes(), "unrecognised response")?;
     serde_json::from_value(greeting).map_err(|why| why.to_string())
 }
 
 /// Controls a lab's lesson, or presses a key at its screen. A refusal isn't reported: the notes just stay as they are.
-pub async fn send_control(lab: &str, body: RequestBody) {
+pub async fn send_request_ignoring_reply(lab: &str, body: RequestBody) {
     if let Ok(mut connection) = LabConnection::open(Some(lab), body).await {
-        drop(connection.next().await);
+        drop(connection.next_response().await);
     }
 }
 
 /// Sends a request to a lab. Returns its answer, or the lab's id if the lab ended before it answered.
-pub async fn request(lab: Option<&str>, words: String) -> Result<Result<Reply, String>> {
-    let mut connection = LabConnection::open(lab, RequestBody::Do(words)).await?;
-    match connection.next().await {
+pub async fn send_command_unless_lab_ends(lab: Option<&str>, command_text: String) -> Result<Result<Reply, String>> {
+    let mut connection = LabConnection::open(lab, RequestBody::Do(command_text)).await?;
+    match connection.next_response().await {
         Some(SocketResponse::Done(reply)) => Ok(Ok(reply)),
-        Some(SocketResponse::Refused(why)) => bail!(UsageError(safe_text(&why))),
+        Some(SocketResponse::Refused(why)) => bail!(UsageError(escape_control_chars(&why))),
         Some(SocketResponse::Notes(_)) | None => Ok(Err(connection.lab)),
     }
 }
 
 /// Sends a request to a lab and returns the whole answer.
-pub async fn call(lab: Option<&str>, words: String) -> Result<Reply> {
-    Ok(request(lab, words).await?.map_err(|lab| UsageError(format!("lab {lab} ended before it answered")))?)
+pub async fn send_command(lab: Option<&str>, command_text: String) -> Result<Reply> {
+    Ok(send_command_unless_lab_ends(lab, command_text)
+        .await?
+        .map_err(|lab| UsageError(format!("lab {lab} ended before it answered")))?)
 }
 
 #[cfg(test)]

@@ -10,11 +10,11 @@ use crate::app::headless::RunMode;
 use crate::app::playhead::Playhead;
 use crate::app::progress::ProgressTracker;
 use crate::app::session::{LabSession, Projector};
-use crate::app::share::own_address;
+use crate::app::share::default_route_ip;
 use crate::app::signals::ShutdownSignal;
 use crate::cli::GlobalOptions;
 use crate::keys::{self, Intent, KeyInput, QuitMode, Seek};
-use crate::model::commands::Origin;
+use crate::model::commands::CommandOrigin;
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::Msg;
 use crate::model::{Lab, Stamp};
@@ -46,7 +46,7 @@ const IDLE_FRAME_INTERVAL: Duration = Duration::from_millis(250);
 const STEP_BACK_US: u64 = 5_000_000;
 
 /// Shows the start menu until something is chosen; None if the user quits.
-pub async fn choose(
+pub async fn choose_from_start_menu(
     common: &GlobalOptions,
     mut menu: StartMenu,
     ended: &mut ShutdownSignal,
@@ -56,18 +56,18 @@ pub async fn choose(
     let none = Lab::default();
     loop {
         screen.draw(|frame, view| ui::start_menu::render(frame, &menu, view))?;
-        let input = screen.input(ended).await?;
+        let input = screen.next_input_or_shutdown(ended).await?;
         if !screen.view.windows.is_empty() {
-            screen.view.key(&none, input);
+            screen.view.handle_input(&none, input);
             continue;
         }
-        match menu.key(screen.size(), &input) {
+        match menu.handle_input(screen.size(), &input) {
             Some(StartIntent::Help) => screen.view.windows.push(Box::new(HelpWindow::new(TABLE))),
             Some(StartIntent::Open(opens)) => return Ok(Some(opens)),
             Some(StartIntent::Quit) => return Ok(None),
             Some(StartIntent::Redraw) => drop(screen.redraw()),
             Some(StartIntent::Suspend) => {
-                let why = suspend::stop_job().ok().flatten().map(|why| (Tone::Warn, why.to_owned()));
+                let why = suspend::suspend_process_group().ok().flatten().map(|why| (Tone::Warn, why.to_owned()));
                 menu.notes.retain(|note| Some(note) != why.as_ref());
                 menu.notes.extend(why);
             }
@@ -77,7 +77,7 @@ pub async fn choose(
 }
 
 /// Shows a lab until the user leaves it.
-pub async fn show<R: Runtime>(
+pub async fn show_lab_until_quit<R: Runtime>(
     common: &GlobalOptions,
     mode: &RunMode,
     session: &mut LabSession<R>,
@@ -93,33 +93,33 @@ pub async fn show<R: Runtime>(
     let mut due = drawn;
     let mut progress = ProgressTracker::default();
     loop {
-        if let Some(warning) = progress.update(&live.session.lab.shared) {
-            live.screen.view.notify(Tone::Warn, warning);
+        if let Some(warning) = progress.record_if_lesson_completed(&live.session.lab.shared) {
+            live.screen.view.show_toast(Tone::Warn, warning);
         }
         if Instant::now() >= due {
             live.draw()?;
             drawn = Instant::now();
-            due = drawn + live.frame_time();
+            due = drawn + live.time_until_next_frame();
         }
-        let input = match live.session.projector_key(live.screen.view.covered_by()) {
+        let input = match live.session.sync_overlay_take_remote_key(live.screen.view.overlay_name()) {
             Some(input) => input,
             None => tokio::select! {
-                is_notable = live.session.next() => {
+                is_notable = live.session.handle_next_messages() => {
                     if is_notable {
                         due = drawn + MIN_FRAME_INTERVAL;
                     }
                     continue;
                 }
                 _ = clock.tick() => {
-                    live.session.handle(Msg::Tick);
+                    live.session.handle_message(Msg::Tick);
                     continue;
                 }
                 () = sleep_until(due) => continue,
-                input = live.screen.input(ended) => input?,
+                input = live.screen.next_input_or_shutdown(ended) => input?,
             },
         };
         due = drawn + MIN_FRAME_INTERVAL;
-        if let Some(how) = live.key(input)? {
+        if let Some(how) = live.handle_key(input)? {
             return Ok(how);
         }
     }
@@ -136,7 +136,7 @@ struct LiveScreen<'a, R: Runtime> {
 impl<R: Runtime> LiveScreen<'_, R> {
     fn draw(&mut self) -> Result<()> {
         let view = &mut self.screen.view;
-        if self.session.classroom.sync_view(view) && view.top::<ShareWindow>().is_none() {
+        if self.session.classroom.sync_view(view) && view.top_window::<ShareWindow>().is_none() {
             view.windows.push(Box::new(ShareWindow::default()));
         }
         self.advance_playback();
@@ -144,7 +144,7 @@ impl<R: Runtime> LiveScreen<'_, R> {
     }
 
     /// The time until the next frame, unless a notable message or a key arrives.
-    fn frame_time(&self) -> Duration {
+    fn time_until_next_frame(&self) -> Duration {
         match &self.past {
             Some(playhead) if playhead.is_playing() => MIN_FRAME_INTERVAL,
             _ if self.session.lab.shared.ops.is_empty() => IDLE_FRAME_INTERVAL,
@@ -153,15 +153,15 @@ impl<R: Runtime> LiveScreen<'_, R> {
     }
 
     /// Handles a key. Returns how the user quits, if they do.
-    fn key(&mut self, input: KeyInput) -> Result<Option<QuitMode>> {
+    fn handle_key(&mut self, input: KeyInput) -> Result<Option<QuitMode>> {
         let lab = self.past.as_ref().map_or(&self.session.lab, Playhead::lab);
-        match self.screen.key(lab, input)? {
-            Some(Intent::Command(command)) => self.session.submit(command, Origin::User),
-            Some(Intent::Play(key)) => self.session.handle(Msg::Play(key)),
-            Some(Intent::Past) => self.control(None),
-            Some(Intent::Seek(control)) => self.control(Some(control)),
-            Some(Intent::Share(address)) => self.share(&address),
-            Some(Intent::Stuck) => self.session.classroom.toggle_stuck(),
+        match self.screen.handle_key(lab, input)? {
+            Some(Intent::Command(command)) => self.session.submit(command, CommandOrigin::User),
+            Some(Intent::Play(key)) => self.session.handle_message(Msg::Play(key)),
+            Some(Intent::Past) => self.apply_playback_control(None),
+            Some(Intent::Seek(control)) => self.apply_playback_control(Some(control)),
+            Some(Intent::Share(address)) => self.share_or_prompt_for_address(&address),
+            Some(Intent::Stuck) => self.session.classroom.toggle_stuck_flag(),
             Some(Intent::Quit(how)) => return Ok(Some(how)),
             _ => {}
         }
@@ -173,15 +173,15 @@ impl<R: Runtime> LiveScreen<'_, R> {
         self.screen.view.past = None;
         let (Some(playhead), Some(recorder)) = (&mut self.past, &self.session.recorder) else { return };
         match playhead.advance(&recorder.index, &recorder.file) {
-            Ok(()) => self.screen.view.past = Some(playhead.position(&recorder.index, true)),
+            Ok(()) => self.screen.view.past = Some(playhead.playback_status(&recorder.index, true)),
             Err(why) => self.abort_playback(why),
         }
     }
 
     /// Enters the past (None), seeks in it, or returns to the present.
-    fn control(&mut self, control: Option<Seek>) {
+    fn apply_playback_control(&mut self, control: Option<Seek>) {
         let Some(recorder) = &mut self.session.recorder else {
-            return self.screen.view.notify(Tone::Warn, "not now: this lab is not recorded; the log says why");
+            return self.screen.view.show_toast(Tone::Warn, "not now: this lab is not recorded; the log says why");
         };
         // Flush only when the latest position is requested: each flush writes a chunk, and keyframes are spaced by chunk count.
         if matches!(control, None | Some(Seek::End)) {
@@ -190,9 +190,12 @@ impl<R: Runtime> LiveScreen<'_, R> {
         let (index, source) = (&recorder.index, &recorder.file);
         let moved = match (control, self.past.take()) {
             (Some(Seek::Leave), _) => Ok(None),
-            (Some(control), Some(mut playhead)) => playhead.control(control, index, source).map(|()| Some(playhead)),
+            (Some(control), Some(mut playhead)) => {
+                playhead.apply_playback_control(control, index, source).map(|()| Some(playhead))
+            }
             // Start slightly before the present, so that the user immediately sees that it is not live.
-            _ => Playhead::at(index, source, Stamp(index.end().0.saturating_sub(STEP_BACK_US))).map(Some),
+            _ => Playhead::paused_at(index, source, Stamp(index.last_message_at().0.saturating_sub(STEP_BACK_US)))
+                .map(Some),
         };
         match moved {
             Ok(past) => self.past = past,
@@ -203,53 +206,59 @@ impl<R: Runtime> LiveScreen<'_, R> {
 
     fn abort_playback(&mut self, why: String) {
         self.past = None;
-        self.screen.view.notify(Tone::Bad, unreadable_recording(why).to_string());
+        self.screen.view.show_toast(Tone::Bad, unreadable_recording_error(why).to_string());
     }
 
     /// Without an address the prompt suggests one: the user chooses where the lab listens.
-    fn share(&mut self, address: &str) {
+    fn share_or_prompt_for_address(&mut self, address: &str) {
         let (classroom, view) = (&self.session.classroom, &mut self.screen.view);
-        match classroom.share(address) {
+        match classroom.set_sharing_address(address) {
             // The window with the address opens instead.
             Ok(_) if classroom.class_status().is_some() => {}
-            Ok(message) => view.notify(Tone::Good, message),
+            Ok(message) => view.show_toast(Tone::Good, message),
             Err(_) if address.is_empty() => {
-                view.windows.push(Box::new(CommandWindow::with(format!("{} {}", keys::SHARE, own_address()))));
+                view.windows.push(Box::new(CommandWindow::with_text(format!(
+                    "{} {}",
+                    keys::SHARE,
+                    default_route_ip()
+                ))));
             }
-            Err(why) => view.notify(Tone::Bad, why),
+            Err(why) => view.show_toast(Tone::Bad, why),
         }
     }
 }
 
 /// Shows a recording until the user quits.
-pub async fn replay(
+pub async fn show_recording(
     common: &GlobalOptions,
     source: &impl RecordingSource,
     index: &RecordingIndex,
     ended: &mut ShutdownSignal,
 ) -> Result<()> {
     let mut screen = Screen::enter(common)?;
-    let mut playhead = Playhead::at(index, source, Stamp(0)).map_err(unreadable_recording)?;
-    playhead.control(Seek::Play, index, source).map_err(unreadable_recording)?;
+    let mut playhead = Playhead::paused_at(index, source, Stamp(0)).map_err(unreadable_recording_error)?;
+    playhead.apply_playback_control(Seek::Play, index, source).map_err(unreadable_recording_error)?;
     if let Some(why) = &index.damage {
-        screen.view.notify(Tone::Bad, why.clone());
+        screen.view.show_toast(Tone::Bad, why.clone());
     }
     loop {
-        playhead.advance(index, source).map_err(unreadable_recording)?;
-        screen.view.past = Some(playhead.position(index, false));
+        playhead.advance(index, source).map_err(unreadable_recording_error)?;
+        screen.view.past = Some(playhead.playback_status(index, false));
         screen.draw_lab(playhead.lab())?;
         let input = tokio::select! {
-            input = screen.input(ended) => input?,
+            input = screen.next_input_or_shutdown(ended) => input?,
             () = sleep(MIN_FRAME_INTERVAL), if playhead.is_playing() => continue,
         };
-        match screen.key(playhead.lab(), input)? {
+        match screen.handle_key(playhead.lab(), input)? {
             Some(Intent::Seek(Seek::Leave) | Intent::Quit(_)) => return Ok(()),
-            Some(Intent::Seek(control)) => playhead.control(control, index, source).map_err(unreadable_recording)?,
+            Some(Intent::Seek(control)) => {
+                playhead.apply_playback_control(control, index, source).map_err(unreadable_recording_error)?;
+            }
             _ => {}
         }
     }
 }
 
-fn unreadable_recording(why: String) -> color_eyre::Report {
+fn unreadable_recording_error(why: String) -> color_eyre::Report {
     eyre!("the recording can't be read: {why}")
 }

@@ -67,7 +67,7 @@ mod tests {
     #[test]
     fn each_violation_is_detected() {
         let since = Stamp(5);
-        assert_eq!(violations(model(|_, _| ()).first(), since), Vec::<String>::new());
+        assert_eq!(violations(model(|_, _| ()).first_group(), since), Vec::<String>::new());
         let defects: [(&str, Defect); 8] = [
             ("guaranteed", |_, v| v.verdict = Verdict::Broken(vec!["3 lost writes were guaranteed".into()])),
             ("unknown: no sample", |_, v| v.verdict = Verdict::Unknown("no sample".into())),
@@ -79,9 +79,9 @@ mod tests {
             ("were not read", |_, v| v.at = Stamp(4)),
         ];
         for (part, defect) in defects {
-            let found = violations(model(defect).first(), since);
+            let found = violations(model(defect).first_group(), since);
             assert!(found.len() == 1 && found[0].contains(part), "{part}: {found:?}");
         }
-        assert_eq!(violations(Lab::default().first(), since).len(), 1);
+        assert_eq!(violations(Lab::default().first_group(), since).len(), 1);
     }
 }

@@ -3,7 +3,7 @@
 //! different: the lab must find those rows and make both servers converge. Which writes conflict depends on the cluster.
 
 use crate::chaos::rng::SeededRng;
-use crate::chaos::{FAULTS_PER_ROUND, command, with_settings};
+use crate::chaos::{FAULTS_PER_ROUND, parse_generated_command, with_chaos_settings};
 use crate::model::commands::{Command, Rate};
 use crate::model::lab::messages::WriterPlan;
 use crate::model::nodes::topology::Topology;
@@ -32,13 +32,14 @@ const KINDS: [&str; 9] = [
 ];
 
 /// A scenario of about `length_ms`, with the given number of primaries and of standbys for each.
-pub fn draft(seed: u64, (primaries, standbys_each): (usize, usize), length_ms: u64) -> Draft {
-    let topology = with_settings(Topology::with_primaries(primaries, standbys_each));
+pub fn generate_scenario_draft(seed: u64, (primaries, standbys_each): (usize, usize), length_ms: u64) -> Draft {
+    let topology = with_chaos_settings(Topology::with_primaries(primaries, standbys_each));
     let names: Vec<String> = topology.groups().into_iter().flatten().map(|group| group.to_string()).collect();
-    let mut entries: Vec<DraftStep> = names.iter().map(|name| wait_for_inflows(name, names.len())).collect();
-    entries.push(for_each_group(&format!("mix {}", WriteMix { updates: 30, deletes: 5, rows: 50 }), &names));
+    let mut entries: Vec<DraftStep> = names.iter().map(|name| await_peer_writes_step(name, names.len())).collect();
+    entries
+        .push(writer_step_for_each_group(&format!("mix {}", WriteMix { updates: 30, deletes: 5, rows: 50 }), &names));
     for number in 1..=u32::try_from(length_ms.div_ceil(ROUND_MS)).unwrap_or(u32::MAX).clamp(1, 25) {
-        round(&mut entries, &mut SeededRng::new(seed, number), number, &names);
+        append_round_steps(&mut entries, &mut SeededRng::new(seed, number), number, &names);
     }
     Draft {
         title: format!("Chaos, seed {seed}, {primaries} primaries"),
@@ -50,55 +51,60 @@ pub fn draft(seed: u64, (primaries, standbys_each): (usize, usize), length_ms: u
     }
 }
 
-fn round(entries: &mut Vec<DraftStep>, rng: &mut SeededRng, number: u32, names: &[String]) {
+fn append_round_steps(entries: &mut Vec<DraftStep>, rng: &mut SeededRng, number: u32, names: &[String]) {
     let policy = rng.pick(&ConflictPolicy::ALL).copied().unwrap_or_default();
-    let faults: Vec<String> =
-        (0..rng.between(FAULTS_PER_ROUND.0, FAULTS_PER_ROUND.1)).filter_map(|_| fault(rng, names)).collect();
+    let faults: Vec<String> = (0..rng.between(FAULTS_PER_ROUND.0, FAULTS_PER_ROUND.1))
+        .filter_map(|_| random_fault_command(rng, names))
+        .collect();
     entries
         .push(DraftStep::Say(format!("# Round {number}\nConflict policy: {policy}. Faults: {}.", faults.join(", "))));
-    entries.push(required(vec![command(&format!("conflict-policy {policy}"))]));
+    entries.push(must_succeed_step(vec![parse_generated_command(&format!("conflict-policy {policy}"))]));
     for fault in &faults {
         // A primary that is down already can't be killed: the round continues anyway.
-        entries.push(DraftStep::Do { commands: vec![command(fault)], together: false, may_fail: true });
+        entries.push(DraftStep::Do { commands: vec![parse_generated_command(fault)], together: false, may_fail: true });
         entries.push(DraftStep::Pause(rng.between(HOLD_MS.0, HOLD_MS.1)));
     }
-    entries.push(required(vec![Command::HEAL]));
-    entries.extend(names.iter().map(|name| wait_for_inflows(name, names.len())));
-    entries.push(for_each_group("pause", names));
+    entries.push(must_succeed_step(vec![Command::HEAL]));
+    entries.extend(names.iter().map(|name| await_peer_writes_step(name, names.len())));
+    entries.push(writer_step_for_each_group("pause", names));
     let first = &names[0];
     for other in &names[1..] {
-        entries.push(required(vec![command(&format!("diff {first} {other}"))]));
+        entries.push(must_succeed_step(vec![parse_generated_command(&format!("diff {first} {other}"))]));
         entries.push(DraftStep::Expect("copies != unknown".to_owned()));
-        entries.push(required(vec![command(&format!("resolve {first} {other} keep {first}"))]));
+        entries
+            .push(must_succeed_step(vec![parse_generated_command(&format!("resolve {first} {other} keep {first}"))]));
         entries.push(DraftStep::Expect("copies = converged".to_owned()));
     }
-    entries.push(required(vec![Command::VERIFY]));
+    entries.push(must_succeed_step(vec![Command::VERIFY]));
     for name in names {
         for condition in ["verdict(@) = sound", "lost(@) = 0", "not_arrived(@) = 0"] {
             entries.push(DraftStep::Expect(condition.replace('@', name)));
         }
     }
-    entries.push(for_each_group("resume", names));
+    entries.push(writer_step_for_each_group("resume", names));
 }
 
-fn fault(rng: &mut SeededRng, names: &[String]) -> Option<String> {
+fn random_fault_command(rng: &mut SeededRng, names: &[String]) -> Option<String> {
     let kind = rng.pick(&KINDS)?;
     let [a, b] = <[String; 2]>::try_from(rng.sample(names, 2)).ok()?;
     Some(kind.replace("{a}", &a).replace("{b}", &b).replace("{n}", &rng.between(2, 15).to_string()))
 }
 
 /// Waits until the writes of all other groups reach this one.
-fn wait_for_inflows(name: &str, groups: usize) -> DraftStep {
-    DraftStep::Wait { condition: format!("streaming_subscriptions({name}) = {}", groups - 1), within_ms: WITHIN_MS }
+fn await_peer_writes_step(name: &str, group_count: usize) -> DraftStep {
+    DraftStep::Wait {
+        condition: format!("streaming_subscriptions({name}) = {}", group_count - 1),
+        within_ms: WITHIN_MS,
+    }
 }
 
-fn required(commands: Vec<Command>) -> DraftStep {
+fn must_succeed_step(commands: Vec<Command>) -> DraftStep {
     DraftStep::Do { commands, together: false, may_fail: false }
 }
 
 /// A command for the writer of each group.
-fn for_each_group(words: &str, groups: &[String]) -> DraftStep {
-    required(groups.iter().map(|group| command(&format!("{words} by {group}"))).collect())
+fn writer_step_for_each_group(words: &str, groups: &[String]) -> DraftStep {
+    must_succeed_step(groups.iter().map(|group| parse_generated_command(&format!("{words} by {group}"))).collect())
 }
 
 #[cfg(test)]
@@ -110,8 +116,8 @@ mod tests {
         /// Every seed gives a valid scenario, and the same seed gives the same one.
         #[test]
         fn every_seed_gives_a_scenario(seed: u64, primaries in 2_usize..5, standbys_each in 0_usize..2) {
-            let text = draft(seed, (primaries, standbys_each), 30_000).text();
-            prop_assert_eq!(&text, &draft(seed, (primaries, standbys_each), 30_000).text());
+            let text = generate_scenario_draft(seed, (primaries, standbys_each), 30_000).to_toml();
+            prop_assert_eq!(&text, &generate_scenario_draft(seed, (primaries, standbys_each), 30_000).to_toml());
             let read = crate::scenario::parse("chaos", &text);
             prop_assert!(read.is_ok(), "{}", read.err().map(|e| e.to_string()).unwrap_or_default());
             prop_assert_eq!(read.unwrap().topology.subscriptions.len(), primaries * (primaries - 1));

@@ -9,24 +9,24 @@ use crate::model::{Fault, LabStage, Model, Node, NodeName, Op, Stamp};
 /// A standby that isn't streaming this long after the last command won't recover on its own and must rejoin.
 pub const STUCK_MS: u64 = 2_500;
 
-/// The next command, or None to wait. `idle_ms` is the time since the last command ran. Call again when the command has finished.
-pub fn next(model: Model, idle_ms: u64) -> Option<Command> {
-    if model.shared.stage != LabStage::Live || model.shared.ops.values().any(|op| !is_background(model, op)) {
+/// The next command, or None to wait. `ms_since_last_command` is the time since the last command ran. Call again when the command has finished.
+pub fn next_repair_command(model: Model, ms_since_last_command: u64) -> Option<Command> {
+    if model.shared.stage != LabStage::Live || model.shared.ops.values().any(|op| !may_run_in_background(model, op)) {
         return None;
     }
     if model.detector.auto.is_some() {
         return Some(HandoverCommand::AutoFailover(None).into());
     }
-    if model.faults().iter().any(|f| heals(model, f)) {
+    if model.faults().iter().any(|f| should_heal_fault(model, f)) {
         return Some(Command::HEAL);
     }
-    let primary = model.primary_node().filter(|n| n.answers())?;
+    let primary = model.primary_node().filter(|n| n.is_responding())?;
     let mut others = model.nodes.iter().filter(|n| n.name != primary.name && model.pending_start_of(&n.name).is_none());
-    others.find_map(|n| repair_command(model, n, &primary.name, idle_ms))
+    others.find_map(|n| repair_command_for_node(model, n, &primary.name, ms_since_last_command))
 }
 
 /// Whether other nodes can be repaired during `op`: yes while a standby starts or rejoins, but not earlier, so that none gets two commands.
-pub fn is_background(model: Model, op: &Op) -> bool {
+pub fn may_run_in_background(model: Model, op: &Op) -> bool {
     let own = |node: &NodeName| model.primary.as_ref() == Some(node);
     let rejoins = |command: &Command| {
         let facts = command.facts();
@@ -37,7 +37,7 @@ pub fn is_background(model: Model, op: &Op) -> bool {
 }
 
 /// Whether `heal` should undo this fault. A former primary that is down stays as it is.
-fn heals(model: Model, fault: &Fault) -> bool {
+fn should_heal_fault(model: Model, fault: &Fault) -> bool {
     match fault {
         Fault::Rival(_) => false,
         Fault::Down(n) if model.pending_start_of(n).is_some() => false,
@@ -55,22 +55,27 @@ fn is_standby(node: &Node) -> bool {
     node.is_standby()
 }
 
-fn repair_command(model: Model, node: &Node, primary: &NodeName, idle_ms: u64) -> Option<Command> {
+fn repair_command_for_node(
+    model: Model,
+    node: &Node,
+    primary: &NodeName,
+    ms_since_last_command: u64,
+) -> Option<Command> {
     let rejoin = || Some(MemberCommand::Rejoin { node: node.name.clone(), method: None }.into());
     match &node.upstream {
-        _ if model.rivals().any(|rival| rival.name == node.name) => {
+        _ if model.rival_primaries().any(|rival| rival.name == node.name) => {
             Some(HandoverCommand::Fence(node.name.clone()).into())
         }
         // It was a primary, or an earlier rejoin failed.
-        _ if !is_standby(node) || node.reported.forked || model.has_diverged(node) => rejoin(),
-        _ if !node.runs() => rejoin(),
-        Some(up) if up == primary && idle_ms >= STUCK_MS && !streams(model, node) => rejoin(),
+        _ if !is_standby(node) || node.reported.forked || model.has_diverged_from_primary(node) => rejoin(),
+        _ if !node.is_running() => rejoin(),
+        Some(up) if up == primary && ms_since_last_command >= STUCK_MS && !is_streaming(model, node) => rejoin(),
         Some(up) if up == primary => None,
         _ => Some(MemberCommand::Follow { standby: node.name.clone(), upstream: primary.clone() }.into()),
     }
 }
 
-fn streams(model: Model, node: &Node) -> bool {
+fn is_streaming(model: Model, node: &Node) -> bool {
     model.standby_status(node).link == LinkStatus::Connected(Stream::Streaming)
 }
 
@@ -86,7 +91,8 @@ pub fn check_healthy(model: Model, since: Stamp) -> Result<(), String> {
     let primary = model.primary_node().ok_or("there is no primary")?;
     for node in &model.nodes {
         let name = &node.name;
-        let sample = node.sample.as_ref().filter(|_| node.answers()).ok_or_else(|| format!("{name} doesn't answer"))?;
+        let sample =
+            node.sample.as_ref().filter(|_| node.is_responding()).ok_or_else(|| format!("{name} doesn't answer"))?;
         if node.sample_started_at().is_none_or(|started| started < since) {
             return Err(format!("{name} has not been sampled since"));
         }
@@ -97,7 +103,7 @@ pub fn check_healthy(model: Model, since: Stamp) -> Result<(), String> {
             (Role::Standby, false) if !node.follows(&primary.name) => {
                 return Err(format!("{name} doesn't follow {}", primary.name));
             }
-            (Role::Standby, false) if !streams(model, node) => {
+            (Role::Standby, false) if !is_streaming(model, node) => {
                 return Err(format!("{name} doesn't stream from {}: {}", primary.name, describe_link(model, node)));
             }
             (Role::Standby, false) if Some(sample.timeline) != timeline => {

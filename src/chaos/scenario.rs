@@ -45,7 +45,7 @@ impl CommandLog {
         }
     }
 
-    fn add(&mut self, entry: DraftStep) {
+    fn add_step(&mut self, entry: DraftStep) {
         if let Some(round) = self.rounds.last_mut() {
             round.entries.push(entry);
         }
@@ -54,14 +54,14 @@ impl CommandLog {
     /// Adds a pause between two commands.
     pub fn add_pause(&mut self, ms: u64) {
         if ms >= PAUSE_MIN_MS {
-            self.add(DraftStep::Pause(ms));
+            self.add_step(DraftStep::Pause(ms));
         }
     }
 
     /// Adds a command that the lab accepted.
     pub fn add_command(&mut self, command: &Command) {
         // On replay the cluster may be in another state and refuse the command; the run continues anyway.
-        self.add(DraftStep::Do { commands: vec![command.clone()], together: false, may_fail: true });
+        self.add_step(DraftStep::Do { commands: vec![command.clone()], together: false, may_fail: true });
     }
 
     /// Adds a command issued while other nodes were still rejoining. Consecutive rejoins become one step.
@@ -77,43 +77,47 @@ impl CommandLog {
     }
 
     /// Expects that many standbys to stream, and writes to continue. Names no nodes, since a replay may elect another one.
-    pub fn expect_healthy(&mut self, standbys: usize, within_ms: u64) {
-        self.add(DraftStep::Wait { condition: format!("streaming = {standbys}"), within_ms });
-        self.add(DraftStep::Wait { condition: "commits_per_s > 0".to_owned(), within_ms });
+    pub fn expect_healthy(&mut self, standby_count: usize, within_ms: u64) {
+        self.add_step(DraftStep::Wait { condition: format!("streaming = {standby_count}"), within_ms });
+        self.add_step(DraftStep::Wait { condition: "commits_per_s > 0".to_owned(), within_ms });
     }
 
     /// Expects that every standby catches up.
     pub fn expect_caught_up(&mut self, within_ms: u64) {
-        self.add(DraftStep::Wait { condition: "lagging = 0".to_owned(), within_ms });
+        self.add_step(DraftStep::Wait { condition: "lagging = 0".to_owned(), within_ms });
     }
 
     /// Expects a sound verdict from the preceding `verify`, and the other invariants (chaos/invariants.rs).
-    pub fn expect_sound(&mut self) {
+    pub fn expect_invariants_hold(&mut self) {
         for condition in ["verdict = sound", "elections_safe = yes", "unexpected_rows = 0", "differing = 0"] {
-            self.add(DraftStep::Expect(condition.to_owned()));
+            self.add_step(DraftStep::Expect(condition.to_owned()));
         }
     }
 
     /// The text of the scenario's file. `why`: what went wrong at the end.
-    pub fn text(&self, why: &str) -> String {
+    pub fn to_scenario_text(&self, failure_reason: &str) -> String {
         let Some(first) = self.rounds.first() else { return String::new() };
         let entries = self.rounds.iter().flat_map(|c| &c.entries);
         let draft = Draft {
             title: format!("Chaos, seed {}", self.seed),
-            summary: why.to_owned(),
-            topology: Topology { nodes: first.roles.plan(), settings: self.settings.clone(), ..Topology::default() },
+            summary: failure_reason.to_owned(),
+            topology: Topology {
+                nodes: first.roles.to_node_plans(),
+                settings: self.settings.clone(),
+                ..Topology::default()
+            },
             writer: self.writer.clone(),
             entries: entries.take(MAX_STEPS).cloned().collect(),
             command_within_ms: Some(COMMAND_TIMEOUT_MS),
         };
-        draft.text()
+        draft.to_toml()
     }
 }
 
 impl NodeRoles {
-    fn plan(&self) -> Vec<NodePlan> {
-        let primary = NodePlan::of(self.primary.clone());
-        let standby = |name| NodePlan { upstream: Some(self.primary.clone()), ..NodePlan::of(name) };
+    fn to_node_plans(&self) -> Vec<NodePlan> {
+        let primary = NodePlan::new_primary(self.primary.clone());
+        let standby = |name| NodePlan { upstream: Some(self.primary.clone()), ..NodePlan::new_primary(name) };
         std::iter::once(primary).chain(self.standbys.iter().cloned().map(standby)).collect()
     }
 }
@@ -135,7 +139,7 @@ mod tests {
         let mut command_log = CommandLog::new(seed, settings, WriterPlan::default());
         let chaos = Chaos::new(seed, Vec::new());
         for number in 1..=rounds {
-            let round = chaos.round(number, &roles());
+            let round = chaos.generate_round(number, &roles());
             command_log.start_round(number, "a \"heading\"\nof two lines", roles());
             for action in &round.actions {
                 command_log.add_pause(action.after_ms);
@@ -144,7 +148,7 @@ mod tests {
             command_log.expect_healthy(2, 5_000);
             command_log.expect_caught_up(10_000);
             command_log.add_command(&Command::VERIFY);
-            command_log.expect_sound();
+            command_log.expect_invariants_hold();
         }
         command_log
     }
@@ -154,7 +158,7 @@ mod tests {
         #[test]
         fn log_parses_as_scenario(seed: u64, rounds in 1u32..40) {
             let command_log = command_log(seed, rounds);
-            let lesson = crate::scenario::parse("chaos", &command_log.text("s1 \"broke\"\n it\\")).map_err(|e| TestCaseError::fail(e.to_string()))?;
+            let lesson = crate::scenario::parse("chaos", &command_log.to_scenario_text("s1 \"broke\"\n it\\")).map_err(|e| TestCaseError::fail(e.to_string()))?;
             prop_assert_eq!(lesson.topology.primary().map(NodeName::as_str), Some("s1"));
             prop_assert_eq!(lesson.topology.nodes.len(), 3);
             prop_assert_eq!(&lesson.writer, &WriterPlan::default());
@@ -180,7 +184,7 @@ mod tests {
             command_log.add_concurrent_command(&command.parse().unwrap());
         }
         command_log.add_command(&"rejoin s2".parse().unwrap());
-        let text = command_log.text("why");
+        let text = command_log.to_scenario_text("why");
         let steps: Vec<&str> = text.lines().filter(|line| line.starts_with("do = ")).collect();
         let one = |command: &str| format!("do = \"{command}\"\nmay_fail = true\nwithin = \"30000ms\"");
         assert!(text.contains("do = [\"rejoin p\", \"rejoin s1\"]\ntogether = true\nmay_fail = true"), "{text}");
@@ -191,8 +195,8 @@ mod tests {
     #[test]
     fn long_log_keeps_last_rounds() {
         let command_log = command_log(3, 500);
-        assert!(crate::scenario::parse("chaos", &command_log.text("why")).is_ok());
-        let text = command_log.text("why");
+        assert!(crate::scenario::parse("chaos", &command_log.to_scenario_text("why")).is_ok());
+        let text = command_log.to_scenario_text("why");
         assert!(text.contains("Round 500") && text.contains("Round 499") && !text.contains("Round 1\n"), "{text}");
         let invariants = ["verdict = sound", "elections_safe = yes", "unexpected_rows = 0", "differing = 0"];
         let wanted: String = invariants.iter().map(|c| format!("[[step]]\nexpect = \"{c}\"\n\n")).collect();

@@ -6,14 +6,14 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 
-use super::values::{duration, report_file};
+use super::values::{parse_duration, parse_report_path};
 use crate::model::work::exam::{TRIALS, Trial};
 
 /// The application, trials and cluster of an exam.
 #[derive(Args, Clone, Debug)]
 pub struct ExamArgs {
     /// Only these trials.
-    #[arg(long, value_name = "NAME", num_args = 1.., value_delimiter = ',', value_parser = trials())]
+    #[arg(long, value_name = "NAME", num_args = 1.., value_delimiter = ',', value_parser = trial_parser())]
     pub only: Vec<Trial>,
     /// The same seed gives the same order of trials, and the same pauses.
     #[arg(long, value_name = "N", default_value_t = 1)]
@@ -36,7 +36,7 @@ pub struct ExamArgs {
     #[arg(long)]
     pub watch: bool,
     /// Write a report at the end: .json, .xml (JUnit), .md or .html; repeatable.
-    #[arg(long = "report", value_name = "FILE", value_parser = report_file)]
+    #[arg(long = "report", value_name = "FILE", value_parser = parse_report_path)]
     pub reports: Vec<PathBuf>,
     /// The program and its arguments. It must keep writing until the exam stops it.
     #[arg(required = true, last = true, value_name = "PROGRAM")]
@@ -47,20 +47,20 @@ pub struct ExamArgs {
 #[derive(Args, Clone, Copy, Debug)]
 pub struct ExamLimits {
     /// The application must write again within this time after the cluster accepts writes again.
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
     pub recover: Duration,
     /// The application must write within this time after its start.
-    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = duration)]
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = parse_duration)]
     pub start: Duration,
     /// How long the failover of the trial `outage` takes.
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
     pub outage: Duration,
     /// How long the primary's address still points to the old primary after a switchover, like a DNS TTL.
-    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = duration)]
+    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = parse_duration)]
     pub ttl: Duration,
 }
 
-fn trials() -> impl TypedValueParser<Value = Trial> {
+fn trial_parser() -> impl TypedValueParser<Value = Trial> {
     PossibleValuesParser::new(TRIALS.map(|(_, name, help)| PossibleValue::new(name).help(help)))
         .try_map(|name| name.parse::<Trial>())
 }

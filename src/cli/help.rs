@@ -4,7 +4,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory as _};
 
 use crate::cli::Cli;
-use crate::model::commands::spellings;
+use crate::model::commands::all_command_specs;
 
 /// Sets of global options, by their long names.
 type OptionSets = &'static [&'static [&'static str]];
@@ -107,7 +107,7 @@ pub fn unused_options_warning(matches: &ArgMatches) -> Option<String> {
 
 /// The command line as it is parsed. Every subcommand accepts all global options, because released scripts may pass them, but its help shows
 /// only those that affect it.
-pub fn definition() -> Command {
+pub fn build_clap_command() -> Command {
     let mut root = Cli::command();
     let globals: Vec<Arg> = root.get_arguments().cloned().collect();
     let mut overview = String::new();
@@ -131,8 +131,10 @@ pub fn definition() -> Command {
 }
 
 /// What `replab do help` prints: each command of the lab, with its arguments and its description.
-pub fn lab_commands() -> String {
-    spellings().map(|row| format!("{}\n    {}\n", format!("{} {}", row.verb, row.usage).trim_end(), row.help)).collect()
+pub fn lab_commands_help() -> String {
+    all_command_specs()
+        .map(|row| format!("{}\n    {}\n", format!("{} {}", row.verb, row.usage).trim_end(), row.help))
+        .collect()
 }
 
 #[cfg(test)]
@@ -142,7 +144,7 @@ mod tests {
     use super::*;
 
     fn help(args: &[&str]) -> String {
-        definition().try_get_matches_from([&["replab"], args].concat()).unwrap_err().to_string()
+        build_clap_command().try_get_matches_from([&["replab"], args].concat()).unwrap_err().to_string()
     }
 
     #[test]
@@ -180,7 +182,7 @@ mod tests {
             ("man", None),
             ("--ascii", None),
         ] {
-            let matches = definition().try_get_matches_from(format!("replab {args}").split(' ')).unwrap();
+            let matches = build_clap_command().try_get_matches_from(format!("replab {args}").split(' ')).unwrap();
             assert_eq!(unused_options_warning(&matches), expected.map(|text| format!("warning: {text}")), "{args}");
         }
     }
@@ -193,7 +195,7 @@ mod tests {
             ["replab", "--set=a=b", "play", "01", "--postgres=17"],
             ["replab", "-q", "man", "--postgres=17", "--set=a=b"],
         ] {
-            let cli = Cli::from_arg_matches(&definition().try_get_matches_from(args).unwrap()).unwrap();
+            let cli = Cli::from_arg_matches(&build_clap_command().try_get_matches_from(args).unwrap()).unwrap();
             assert_eq!((cli.common.postgres, cli.common.settings.len()), (Some(17), 1), "{args:?}");
         }
     }

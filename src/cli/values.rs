@@ -12,7 +12,7 @@ use crate::model::Stamp;
 use crate::model::basics::text::is_setting_name;
 use crate::report;
 
-pub(super) fn setting(text: &str) -> Result<(String, String), String> {
+pub(super) fn parse_setting_assignment(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("a setting is NAME=VALUE")?;
     if is_setting_name(name) {
         Ok((name.to_ascii_lowercase(), value.to_owned()))
@@ -21,7 +21,7 @@ pub(super) fn setting(text: &str) -> Result<(String, String), String> {
     }
 }
 
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
+pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
     let parsed = text.parse::<jiff::SignedDuration>().ok().and_then(|d| Duration::try_from(d).ok());
     parsed
         .filter(|d| (Duration::from_secs(1)..=Duration::from_hours(24)).contains(d))
@@ -29,12 +29,12 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
 }
 
 /// A report file, checked now because it is written later.
-pub(super) fn report_file(text: &str) -> Result<PathBuf, String> {
-    report::parse_path(text).and_then(|_| writable(text))
+pub(super) fn parse_report_path(text: &str) -> Result<PathBuf, String> {
+    report::parse_path(text).and_then(|_| parse_writable_path(text))
 }
 
 /// A file that can be written later: its directory exists and is writable by this user.
-pub(super) fn writable(text: &str) -> Result<PathBuf, String> {
+pub(super) fn parse_writable_path(text: &str) -> Result<PathBuf, String> {
     let path = PathBuf::from(text);
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let file = if path.exists() { &path } else { dir };
@@ -47,25 +47,26 @@ pub(super) fn writable(text: &str) -> Result<PathBuf, String> {
 }
 
 /// A position in a recording.
-pub(super) fn timestamp(text: &str) -> Result<Stamp, String> {
+pub(super) fn parse_recording_position(text: &str) -> Result<Stamp, String> {
     let parsed = text.parse::<jiff::SignedDuration>().ok().and_then(|d| u64::try_from(d.as_micros()).ok());
     parsed.map(Stamp).ok_or_else(|| "a time since the lab started, for example 12.5s or 1m3s".to_owned())
 }
 
-pub(super) fn columns_and_rows(text: &str) -> Result<(u16, u16), String> {
+pub(super) fn parse_columns_and_rows(text: &str) -> Result<(u16, u16), String> {
     let parsed = text.split_once('x').and_then(|(columns, rows)| Some((columns.parse().ok()?, rows.parse().ok()?)));
     parsed
         .filter(|(columns, rows)| (50..=500).contains(columns) && (12..=200).contains(rows))
         .ok_or_else(|| "columns and rows from 50x12 to 500x200, for example 100x30".to_owned())
 }
 
-pub(super) fn fault_kinds() -> impl TypedValueParser<Value = &'static ChaosFaultKind> {
+pub(super) fn fault_kind_parser() -> impl TypedValueParser<Value = &'static ChaosFaultKind> {
     let all = KINDS.iter().map(|k| PossibleValue::new(k.name).help(k.help));
-    PossibleValuesParser::new(all).try_map(|name| ChaosFaultKind::named(&name).ok_or("there is no such kind of fault"))
+    PossibleValuesParser::new(all)
+        .try_map(|name| ChaosFaultKind::find_by_name(&name).ok_or("there is no such kind of fault"))
 }
 
-pub(super) fn size(text: &str) -> Result<u64, String> {
-    crate::model::lessons::condition::size(text).map_err(|e| format!("{e}, for example 2GB, or 0"))
+pub(super) fn parse_byte_size(text: &str) -> Result<u64, String> {
+    crate::model::lessons::condition::parse_size_bytes(text).map_err(|e| format!("{e}, for example 2GB, or 0"))
 }
 
 #[cfg(test)]
@@ -74,15 +75,18 @@ mod tests {
 
     #[test]
     fn settings_are_checked() {
-        assert_eq!(setting("Work_Mem=8MB"), Ok(("work_mem".into(), "8MB".into())));
-        assert!(setting("work_mem").is_err() && setting("a b=1").is_err());
+        assert_eq!(parse_setting_assignment("Work_Mem=8MB"), Ok(("work_mem".into(), "8MB".into())));
+        assert!(parse_setting_assignment("work_mem").is_err() && parse_setting_assignment("a b=1").is_err());
     }
 
     #[test]
     fn durations_are_checked() {
-        assert_eq!((duration("2m"), duration("90s")), (Ok(Duration::from_mins(2)), Ok(Duration::from_secs(90))));
+        assert_eq!(
+            (parse_duration("2m"), parse_duration("90s")),
+            (Ok(Duration::from_mins(2)), Ok(Duration::from_secs(90)))
+        );
         for text in ["", "2", "0s", "-1m", "25h"] {
-            assert!(duration(text).is_err(), "{text}");
+            assert!(parse_duration(text).is_err(), "{text}");
         }
     }
 
@@ -90,18 +94,21 @@ mod tests {
     fn unwritable_report_file_is_rejected_early() {
         let dir = tempfile::tempdir().expect("a directory");
         let at = |name: &str| dir.path().join(name).to_string_lossy().into_owned();
-        assert_eq!(report_file(&at("r.json")), Ok(dir.path().join("r.json")));
-        assert!(report_file("r.md").is_ok() && report_file(&at("r.exe")).is_err());
-        assert!(report_file(&at("nowhere/r.json")).unwrap_err().contains("No such file"));
+        assert_eq!(parse_report_path(&at("r.json")), Ok(dir.path().join("r.json")));
+        assert!(parse_report_path("r.md").is_ok() && parse_report_path(&at("r.exe")).is_err());
+        assert!(parse_report_path(&at("nowhere/r.json")).unwrap_err().contains("No such file"));
         std::fs::create_dir(dir.path().join("x.json")).expect("created");
-        assert!(report_file(&at("x.json")).is_err());
+        assert!(parse_report_path(&at("x.json")).is_err());
     }
 
     #[test]
     fn sizes_are_checked() {
-        assert_eq!((size("2GB"), size("0"), size("1.5 MB")), (Ok(2 << 30), Ok(0), Ok(3 << 19)));
+        assert_eq!(
+            (parse_byte_size("2GB"), parse_byte_size("0"), parse_byte_size("1.5 MB")),
+            (Ok(2 << 30), Ok(0), Ok(3 << 19))
+        );
         for text in ["", "2", "-1GB", "2s", "GB"] {
-            assert!(size(text).is_err(), "{text}");
+            assert!(parse_byte_size(text).is_err(), "{text}");
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::model::lab::messages::{Milestone, OpOutput};
 use crate::model::work::comparison::{
     BenchTarget, ComparisonCase, ComparisonColumn, ComparisonSubject, ComparisonTable,
 };
-use crate::model::{NodeName, locked};
+use crate::model::{NodeName, lock_ignoring_poison};
 use crate::pg::console::{Privileges, QueryLimits};
 use crate::pg::control::ServerError;
 use crate::pg::sql::compare;
@@ -40,19 +40,24 @@ struct ComparisonRun<'a, R: Power> {
 }
 
 impl<R: Power> ComparisonRun<'_, R> {
-    async fn measure(&mut self) -> Result<()> {
-        self.run(&self.bench.primary, compare::CREATE).await?;
+    async fn measure_all_cases(&mut self) -> Result<()> {
+        self.run_and_show_sql(&self.bench.primary, compare::CREATE).await?;
         match self.results.subject {
-            ComparisonSubject::Reads => reads::measure(self).await,
-            ComparisonSubject::Statements => statements::measure(self).await,
-            ComparisonSubject::Wal => wal::measure(self).await,
-            ComparisonSubject::Rules => rules::measure(self).await,
-            ComparisonSubject::Regions => regions::measure(self).await,
+            ComparisonSubject::Reads => reads::measure_read_scaling(self).await,
+            ComparisonSubject::Statements => statements::run_statement_comparison(self).await,
+            ComparisonSubject::Wal => wal::measure_wal_volume(self).await,
+            ComparisonSubject::Rules => rules::run_sync_rule_comparison(self).await,
+            ComparisonSubject::Regions => regions::run_region_comparison(self).await,
         }
     }
 
     /// Adds a result and shows it. Metrics that could not be measured are omitted.
-    async fn add(&mut self, name: &str, label: &str, mut metrics: Vec<(ComparisonColumn, f64)>) -> Result<()> {
+    async fn add_case_result(
+        &mut self,
+        name: &str,
+        label: &str,
+        mut metrics: Vec<(ComparisonColumn, f64)>,
+    ) -> Result<()> {
         metrics.retain(|(_, value)| value.is_finite());
         let name = name.parse().map_err(|error| Failure(format!("{name}: {error}")))?;
         self.results.cases.push(ComparisonCase { name, label: label.to_owned(), values: metrics });
@@ -60,34 +65,47 @@ impl<R: Power> ComparisonRun<'_, R> {
         Ok(())
     }
 
-    fn note(&mut self, text: impl Into<String>) {
+    fn add_note(&mut self, text: impl Into<String>) {
         self.results.notes.push(text.into());
     }
 
-    /// Runs SQL as [`query_local`] does, and shows it among the steps.
-    async fn run(&self, node: &NodeName, text: &str) -> Result<()> {
-        self.op.steps.sql(node, text);
-        query_local(self.lab, node, &[text]).await.map(drop)
+    /// Runs SQL as [`query_with_local_commit`] does, and shows it among the steps.
+    async fn run_and_show_sql(&self, node: &NodeName, text: &str) -> Result<()> {
+        self.op.steps.record_sql(node, text);
+        query_with_local_commit(self.lab, node, &[text]).await.map(drop)
     }
 
     /// A separate relay to a node.
-    async fn link_to(&self, node: &NodeName) -> Result<Link> {
-        let link = Link::local()?;
-        link.dial(self.lab.runtime.peer_address(node).await?);
+    async fn start_relay_to(&self, node: &NodeName) -> Result<Link> {
+        let link = Link::start_on_localhost()?;
+        link.set_target(self.lab.runtime.relay_dial_target(node).await?);
         Ok(link)
     }
 
     /// A client that connects as the lab's writers do; `level` is its `synchronous_commit`.
-    async fn client(&self, node: &NodeName, level: &str, job: BenchStatement, number: i32) -> Result<BenchClient> {
-        BenchClient::open(self.lab.client_address(node).await?, &self.lab.passwords.lesson, level, job, number).await
+    async fn connect_bench_client(
+        &self,
+        node: &NodeName,
+        commit_level: &str,
+        job: BenchStatement,
+        client_number: i32,
+    ) -> Result<BenchClient> {
+        BenchClient::open(
+            self.lab.client_address(node).await?,
+            &self.lab.passwords.lesson,
+            commit_level,
+            job,
+            client_number,
+        )
+        .await
     }
 
     /// Waits until the standbys have replayed what the primary has written by now.
     async fn wait_for_catch_up(&self) -> Result<()> {
         let end = Instant::now() + CATCH_UP_TIMEOUT;
-        let written = self.lab.control(&self.bench.primary)?.insert_position().await?;
+        let written = self.lab.control_connection(&self.bench.primary)?.wal_insert_lsn().await?;
         for standby in &self.bench.standbys {
-            let control = self.lab.control(standby)?;
+            let control = self.lab.control_connection(standby)?;
             while control.sample().await?.replayed < Some(written) && Instant::now() < end {
                 sleep(CATCH_UP_POLL_INTERVAL).await;
             }
@@ -97,17 +115,21 @@ impl<R: Power> ComparisonRun<'_, R> {
 }
 
 /// Measures all cases of one subject.
-pub async fn measure(op: &Operation<impl Power>, subject: ComparisonSubject, bench: &BenchTarget) -> ActionResult {
+pub async fn run_comparison(
+    op: &Operation<impl Power>,
+    subject: ComparisonSubject,
+    bench: &BenchTarget,
+) -> ActionResult {
     let (lab, found) = (&op.lab, ComparisonTable { subject, cases: Vec::new(), notes: Vec::new() });
     let mut comparing = ComparisonRun { op, lab, bench, results: found };
     if subject == ComparisonSubject::Rules && lab.runtime.sidecar_reason().is_some() {
-        comparing.note("the relays run in a sidecar, which applies a cut slightly later: a few more writes may be lost than the table says");
+        comparing.add_note("the relays run in a sidecar, which applies a cut slightly later: a few more writes may be lost than the table says");
     }
     op.report_progress(Milestone::Compared(comparing.results.clone())).await;
-    *locked(&lab.comparison) = Some((subject, bench.clone()));
-    let done = comparing.measure().await;
-    op.steps.sql(&bench.primary, compare::DROP);
-    let undone = cleanup::undo(lab).await;
+    *lock_ignoring_poison(&lab.comparison) = Some((subject, bench.clone()));
+    let done = comparing.measure_all_cases().await;
+    op.steps.record_sql(&bench.primary, compare::DROP);
+    let undone = cleanup::undo_pending_comparison(lab).await;
     if let (Err(why), Err(_)) = (&done, &undone) {
         let left =
             if subject == ComparisonSubject::Rules { ", and the rule that was tried stays until then" } else { "" };
@@ -118,10 +140,11 @@ pub async fn measure(op: &Operation<impl Power>, subject: ComparisonSubject, ben
 }
 
 /// Runs each text in its own transaction, in a separate session whose commits wait for no standby. Returns the rows of the last result.
-async fn query_local(lab: &Context<impl Nodes>, node: &NodeName, texts: &[&str]) -> Result<TextRows> {
-    let mut console = lab.control(node)?.console(Privileges::Owner, QueryLimits::default().time).await?;
+async fn query_with_local_commit(lab: &Context<impl Nodes>, node: &NodeName, statements: &[&str]) -> Result<TextRows> {
+    let mut console =
+        lab.control_connection(node)?.open_console(Privileges::Owner, QueryLimits::default().time).await?;
     let mut rows = TextRows::new();
-    for text in [compare::LOCAL].iter().chain(texts) {
+    for text in [compare::LOCAL].iter().chain(statements) {
         let results = console.run(text, QueryLimits::default()).await?.results();
         let why = |error: Option<ServerError>| error.map_or("no answer in time".to_owned(), |error| error.message);
         rows = results.map_err(|error| Failure(why(error)))?.pop().unwrap_or_default();

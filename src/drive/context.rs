@@ -16,7 +16,7 @@ use crate::drive::workload::Clients;
 use crate::model::lab::messages::Msg;
 use crate::model::nodes::sample::{NodeObservation, Observation};
 use crate::model::work::comparison::{BenchTarget, ComparisonSubject};
-use crate::model::{NodeName, locked};
+use crate::model::{NodeName, lock_ignoring_poison};
 use crate::pg::conf::{InvalidSetting, PASSFILE, Setting};
 use crate::pg::console::Privileges;
 use crate::pg::control::{Control, ControlError};
@@ -84,7 +84,7 @@ impl<R: Nodes> Context<R> {
     }
 
     pub(super) fn nodes(&self) -> MutexGuard<'_, BTreeMap<NodeName, NodeHandle>> {
-        locked(&self.cluster.nodes)
+        lock_ignoring_poison(&self.cluster.nodes)
     }
 
     pub(super) fn node_names(&self) -> Vec<NodeName> {
@@ -102,7 +102,7 @@ impl<R: Nodes> Context<R> {
     }
 
     pub(super) fn settings(&self) -> Vec<Setting> {
-        locked(&self.cluster.settings).clone()
+        lock_ignoring_poison(&self.cluster.settings).clone()
     }
 
     /// All passwords of this lab.
@@ -121,57 +121,57 @@ impl<R: Nodes> Context<R> {
         vec![self.key.secret.clone(), self.passwords.control.clone()]
     }
 
-    pub(super) fn rights(&self, is_lesson: bool) -> Privileges<'_> {
+    pub(super) fn sql_privileges(&self, is_lesson: bool) -> Privileges<'_> {
         if is_lesson { Privileges::Lesson(&self.passwords.lesson) } else { Privileges::Owner }
     }
 
     /// The path of a node's password file, as its server sees it.
-    pub(super) fn passfile(&self, node: &NodeName) -> String {
-        self.runtime.path(node, &NodePath::Private(PASSFILE.to_owned()))
+    pub(super) fn passfile_path(&self, node: &NodeName) -> String {
+        self.runtime.server_side_path(node, &NodePath::Private(PASSFILE.to_owned()))
     }
 
     /// Whether standbys keep copies of the slots of other groups' subscriptions: from 17 on (facts, "Logical replication").
-    pub(super) fn syncs_slots(&self) -> bool {
+    pub(super) fn syncs_failover_slots(&self) -> bool {
         self.cluster.has_groups.load(Ordering::Relaxed) && self.version_at_least(17)
     }
 
     /// Whether the lab's PostgreSQL has this major version or a later one.
     pub(super) fn version_at_least(&self, major: u32) -> bool {
-        major_of(&self.runtime.postgres()).is_some_and(|own| own >= major)
+        major_of(&self.runtime.postgres_version()).is_some_and(|own| own >= major)
     }
 
     /// The control connection of a node; an error where the node has never been started.
-    pub fn control(&self, node: &NodeName) -> Result<Control> {
+    pub fn control_connection(&self, node: &NodeName) -> Result<Control> {
         let control = self.nodes().get(node).map(|handle| handle.control.clone());
         control.ok_or_else(|| Failure(format!("{node} has never been started")))
     }
 
     /// Like [`Self::control`], after a restart of the node: its port may have changed.
     pub(super) async fn refresh_control(&self, node: &NodeName) -> Result<Control> {
-        let control = self.control(node)?;
+        let control = self.control_connection(node)?;
         control.set_address(self.runtime.control_address(node).await?).await;
         Ok(control)
     }
 
     /// Sends a message to the model. When nothing receives it any more, the lab ends.
-    pub async fn notify(&self, msg: Msg) {
+    pub async fn send_to_model(&self, msg: Msg) {
         if self.out.send(msg).await.is_err() {
             self.shutdown.cancel();
         }
     }
 
     pub(super) async fn report_observation(&self, node: &NodeName, observation: NodeObservation) {
-        self.notify(Msg::Observed(Observation::Node(node.clone(), observation))).await;
+        self.send_to_model(Msg::Observed(Observation::Node(node.clone(), observation))).await;
     }
 
     /// Shows what is being done to a node; an empty text: nothing.
-    pub(super) async fn phase(&self, node: &NodeName, text: &str) {
-        self.notify(Msg::Phase(Some(node.clone()), text.to_owned())).await;
+    pub(super) async fn show_node_activity(&self, node: &NodeName, text: &str) {
+        self.send_to_model(Msg::Phase(Some(node.clone()), text.to_owned())).await;
     }
 
     /// Samples a node at once, so that the effect of an action is on the screen before the next sample is due.
     pub(super) async fn sample_node(&self, node: &NodeName) {
-        if let Ok(control) = self.control(node)
+        if let Ok(control) = self.control_connection(node)
             && let Ok(sample) = control.sample().await
         {
             self.report_observation(node, NodeObservation::Sample(Box::new(sample))).await;
@@ -179,7 +179,7 @@ impl<R: Nodes> Context<R> {
     }
 
     /// Samples all nodes concurrently.
-    pub(super) async fn sample_all(&self) {
+    pub(super) async fn sample_all_nodes(&self) {
         join_all(self.node_names().iter().map(|node| self.sample_node(node))).await;
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use crate::drive::member::{rejoin, standby};
-use crate::drive::polling::{POLL_INTERVAL, poll, poll_until};
+use crate::drive::polling::{POLL_INTERVAL, poll_until_accepted, poll_until_true};
 use crate::drive::subscriptions::failover;
 use crate::drive::{ActionResult, Context, Failure, Operation, Result, link, node};
 use crate::model::NodeName;
@@ -33,15 +33,16 @@ type StandbyRoute<'a> = (&'a NodeName, Result<Upstream>);
 type Repointed = (NodeName, Result<Option<String>>);
 
 /// Promotes the elected standby, and makes the others follow it.
-pub async fn take_over(
+pub async fn promote_and_repoint_standbys(
     op: &Operation<impl Power>,
     node: &NodeName,
     rule: Option<&SyncRule>,
     standbys: &[NodeName],
 ) -> ActionResult {
-    let (routes, control) = tokio::join!(routes(&op.lab, standbys, node), promotion::promote(op, node, rule, standbys));
+    let (routes, control) =
+        tokio::join!(prepare_standby_routes(&op.lab, standbys, node), promotion::promote(op, node, rule, standbys));
     let control = control?;
-    let repointed = repoint_all(&op.lab, routes, node).await;
+    let repointed = repoint_standbys(&op.lab, routes, node).await;
     finish_handover(op, node, &control, repointed).await
 }
 
@@ -60,40 +61,45 @@ pub async fn switch_over(
     }
     op.report_progress(Milestone::Chosen(node.clone())).await;
     let all: Vec<NodeName> = standbys.iter().chain([old]).cloned().collect();
-    let (routes, control) = tokio::join!(routes(&op.lab, standbys, node), promotion::promote(op, node, rule, &all));
+    let (routes, control) =
+        tokio::join!(prepare_standby_routes(&op.lab, standbys, node), promotion::promote(op, node, rule, &all));
     let control = match control {
         Ok(control) => control,
-        Err(failure) => return Err(after_failed_promotion(op, old, node, failure).await),
+        Err(failure) => return Err(recover_from_failed_promotion(op, old, node, failure).await),
     };
     let back = async {
-        let op = op.unlisted();
+        let op = op.with_hidden_steps();
         failover::move_subscribers(&op, old, node).await;
         rejoin::follow_without_rewind(&op, old, node).await
     };
-    let (mut repointed, back) = tokio::join!(repoint_all(&op.lab, routes, node), back);
+    let (mut repointed, back) = tokio::join!(repoint_standbys(&op.lab, routes, node), back);
     repointed.push((old.clone(), back.map(|()| None)));
-    op.steps.note(format!("{old}: standby.signal, primary_conninfo to {node}; started"));
-    failover::sync_slots(&op.lab, node);
+    op.steps.record_note(format!("{old}: standby.signal, primary_conninfo to {node}; started"));
+    failover::spawn_slot_sync(&op.lab, node);
     finish_handover(op, node, &control, repointed).await
 }
 
 /// Links to the new primary are created during the promotion, to save time.
-async fn routes<'a>(lab: &Context<impl Nodes>, standbys: &'a [NodeName], primary: &NodeName) -> Vec<StandbyRoute<'a>> {
-    let links = join_all(standbys.iter().map(|standby| link::open(lab, standby, primary))).await;
+async fn prepare_standby_routes<'a>(
+    lab: &Context<impl Nodes>,
+    standbys: &'a [NodeName],
+    primary: &NodeName,
+) -> Vec<StandbyRoute<'a>> {
+    let links = join_all(standbys.iter().map(|standby| link::open_link_to_upstream(lab, standby, primary))).await;
     standbys.iter().zip(links).collect()
 }
 
 /// Points all standbys to the new primary at once, and waits until they stream.
-async fn repoint_all<'a>(
+async fn repoint_standbys<'a>(
     lab: &Context<impl Nodes>,
     routes: Vec<StandbyRoute<'a>>,
     primary: &NodeName,
 ) -> Vec<Repointed> {
     let repoint = |(standby, route): StandbyRoute<'a>| async move {
         let conninfo = async {
-            let conninfo = standby::point(lab, standby, &route?).await?;
+            let conninfo = standby::set_primary_conninfo(lab, standby, &route?).await?;
             if let Some(old) = lab.set_upstream(standby, Some(primary)) {
-                link::remove(lab, standby, &old);
+                link::remove_link(lab, standby, &old);
             }
             standby::wait_for_streaming(lab, standby, primary, FOLLOW_TIMEOUT).await?;
             Ok(Some(conninfo))
@@ -114,7 +120,7 @@ async fn finish_handover(
         match done {
             Ok(conninfo) => {
                 if conninfo.is_some() {
-                    op.steps.setting(&standby, standby::CONNINFO, conninfo.as_deref());
+                    op.steps.record_setting_change(&standby, standby::CONNINFO, conninfo.as_deref());
                 }
                 followed.push(standby);
             }
@@ -133,46 +139,59 @@ async fn finish_handover(
 }
 
 /// Waits until the standby has replayed the stopped primary's last record, which that one's control file names.
-async fn wait_for_catch_up(op: &Operation<impl Runtime>, old: &NodeName, node: &NodeName) -> Result<()> {
-    let job = op.lab.runtime.run(old, &conf::control_data_job()).await?;
-    let end = match conf::read_control_data(&job.output) {
+async fn wait_for_catch_up(op: &Operation<impl Runtime>, old_primary: &NodeName, node: &NodeName) -> Result<()> {
+    let job = op.lab.runtime.run(old_primary, &conf::control_data_job()).await?;
+    let end = match conf::parse_shutdown_and_checkpoint(&job.output) {
         Some((true, at)) => at,
-        Some((false, _)) => return Err(Failure(format!("{old} was not shut down cleanly"))),
-        None => return Err(Failure(format!("{old}'s control file can't be read"))),
+        Some((false, _)) => return Err(Failure(format!("{old_primary} was not shut down cleanly"))),
+        None => return Err(Failure(format!("{old_primary}'s control file can't be read"))),
     };
-    op.steps.note(format!("{old}: pg_controldata: its last record, the shutdown checkpoint, is at {end}"));
-    let control = op.lab.control(node)?;
-    let sample =
-        poll(CATCH_UP_TIMEOUT, CATCH_UP_POLL_INTERVAL, || control.sample(), |now| now.replayed > Some(end)).await?;
+    op.steps
+        .record_note(format!("{old_primary}: pg_controldata: its last record, the shutdown checkpoint, is at {end}"));
+    let control = op.lab.control_connection(node)?;
+    let sample = poll_until_accepted(
+        CATCH_UP_TIMEOUT,
+        CATCH_UP_POLL_INTERVAL,
+        || control.sample(),
+        |now| now.replayed > Some(end),
+    )
+    .await?;
     let replayed = sample.replayed.unwrap_or_default();
     if replayed <= end {
-        return Err(Failure(format!("{node} has replayed up to {replayed} only; {old}'s last record is at {end}")));
+        return Err(Failure(format!(
+            "{node} has replayed up to {replayed} only; {old_primary}'s last record is at {end}"
+        )));
     }
-    op.steps.note(format!("{node}: replayed up to {replayed} (self-reported)"));
+    op.steps.record_note(format!("{node}: replayed up to {replayed} (self-reported)"));
     Ok(())
 }
 
 /// If `node` became a primary anyway, that is reported; else `old` is started again.
-async fn after_failed_promotion(op: &Operation<impl Power>, old: &NodeName, node: &NodeName, why: Failure) -> Failure {
+async fn recover_from_failed_promotion(
+    op: &Operation<impl Power>,
+    old_primary: &NodeName,
+    node: &NodeName,
+    why: Failure,
+) -> Failure {
     if !has_left_recovery(&op.lab, node).await {
-        return restart_old_primary(op, old, why).await;
+        return restart_old_primary(op, old_primary, why).await;
     }
     promotion::report_writable(op, node).await;
     Failure(format!(
-        "{why}; {node} is the primary all the same: `follow all {node}` and `rejoin {old}` bring the others back"
+        "{why}; {node} is the primary all the same: `follow all {node}` and `rejoin {old_primary}` bring the others back"
     ))
 }
 
 /// Waits a little, because the promotion may still be in progress.
 async fn has_left_recovery(lab: &Context<impl Nodes>, node: &NodeName) -> bool {
-    let Ok(control) = lab.control(node) else { return false };
+    let Ok(control) = lab.control_connection(node) else { return false };
     let is_primary = || async { Ok::<_, Failure>(control.is_in_recovery().await == Ok(false)) };
-    poll_until(FAILED_PROMOTION_TIMEOUT, POLL_INTERVAL, is_primary).await.unwrap_or(false)
+    poll_until_true(FAILED_PROMOTION_TIMEOUT, POLL_INTERVAL, is_primary).await.unwrap_or(false)
 }
 
-async fn restart_old_primary(op: &Operation<impl Power>, old: &NodeName, why: Failure) -> Failure {
-    match node::start(op, old).await {
-        Ok(()) => Failure(format!("{why}; {old} is started again and stays the primary")),
-        Err(also) => Failure(format!("{why}; {old} was stopped for it and failed to restart: {also}")),
+async fn restart_old_primary(op: &Operation<impl Power>, old_primary: &NodeName, why: Failure) -> Failure {
+    match node::start(op, old_primary).await {
+        Ok(()) => Failure(format!("{why}; {old_primary} is started again and stays the primary")),
+        Err(also) => Failure(format!("{why}; {old_primary} was stopped for it and failed to restart: {also}")),
     }
 }

@@ -20,7 +20,7 @@ use crate::model::network::regions::Regions;
 use crate::model::nodes::limits::ORIGINS;
 use crate::model::nodes::topology::Topology;
 use crate::model::work::node_rows::{ClusterReading, NodeReading};
-use crate::model::{NodeName, locked};
+use crate::model::{NodeName, lock_ignoring_poison};
 use crate::pg::conf::{self, Setting};
 use crate::runtime::{Nodes, Runtime, TemplateSpec};
 use startup::Startup;
@@ -32,7 +32,7 @@ const MAX_ORIGINS: &str = "40";
 /// What a standby needs to copy its primary's slots (manual, "Replication Slot Synchronization"), besides a slot of its own and a database in `primary_conninfo`.
 const SLOT_SYNC_SETTINGS: [&str; 2] = [conf::SYNC_SLOTS, "hot_standby_feedback"];
 
-pub async fn bring_up(op: &Operation<impl Runtime>, topology: &Topology) -> ActionResult {
+pub async fn bring_up_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> ActionResult {
     op.lab.cluster.is_starting.store(true, Ordering::Relaxed);
     let done = start_cluster(op, topology).await;
     op.lab.cluster.is_starting.store(false, Ordering::Relaxed);
@@ -41,50 +41,51 @@ pub async fn bring_up(op: &Operation<impl Runtime>, topology: &Topology) -> Acti
 
 async fn start_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> ActionResult {
     let lab = &op.lab;
-    configure(lab, topology)?;
+    store_settings_and_regions(lab, topology)?;
     prepare_templates(lab, topology.groups().len()).await?;
     let started = Instant::now();
     let startup = Startup::new(lab, topology)?;
-    let standbys = startup.standbys.iter().map(|plan| startup.standby(plan));
-    let primaries = topology.nodes.iter().filter(|plan| plan.upstream.is_none()).map(|plan| startup.primary(plan));
+    let standbys = startup.standbys.iter().map(|plan| startup.bring_up_standby(plan));
+    let primaries =
+        topology.nodes.iter().filter(|plan| plan.upstream.is_none()).map(|plan| startup.bring_up_primary(plan));
     let (identifiers, _) = try_join(try_join_all(primaries), try_join_all(standbys)).await?;
     let Some((first, others)) = identifiers.split_first() else {
         return Err(Failure("the topology has no primary".to_owned()));
     };
     for primary in topology.primaries() {
-        op.steps.node(primary, "run", "postgres on a copy of the template");
+        op.steps.record_container_command(primary, "run", "postgres on a copy of the template");
     }
     for plan in &startup.standbys {
-        op.steps.node(
+        op.steps.record_container_command(
             &plan.name,
             "run",
             "postgres on a copy of the template, with standby.signal and primary_conninfo",
         );
     }
     subscriptions::create_all(op, topology).await?;
-    topology.primaries().for_each(|primary| failover::sync_slots(lab, primary));
+    topology.primaries().for_each(|primary| failover::spawn_slot_sync(lab, primary));
     let ms = started.elapsed().as_millis() as u64;
     startup.standbys.iter().for_each(|plan| reset_retry_interval(lab, plan.name.clone()));
     // The next command may name any node, and needs to know its role.
-    lab.sample_all().await;
+    lab.sample_all_nodes().await;
     topology.nodes.iter().for_each(|plan| member::spawn_sampler(lab, &plan.name));
-    link::clients::reroute(op).await?;
-    let direct_links = lab.direct().clone();
+    link::clients::update_client_relays(op).await?;
+    let direct_links = lab.no_relay_reason().clone();
     Ok(OpOutput::BroughtUp {
         ms,
-        postgres: lab.runtime.postgres(),
+        postgres: lab.runtime.postgres_version(),
         system_identifier: *first,
         others: others.to_vec(),
         platform: Platform {
             direct_links,
             sidecar_reason: lab.runtime.sidecar_reason(),
-            no_freezer: lab.runtime.no_freezer(),
+            no_freezer: lab.runtime.freeze_unsupported_reason(),
         },
     })
 }
 
 /// Records the settings of all servers and the regions of nodes and clients.
-fn configure(lab: &Context<impl Nodes>, topology: &Topology) -> Result<()> {
+fn store_settings_and_regions(lab: &Context<impl Nodes>, topology: &Topology) -> Result<()> {
     // The lab reads the servers' logs, so the language that is set is for sessions only (`Startup`).
     let settings = topology.settings.iter().filter(|(name, _)| *name != conf::LANGUAGE);
     let mut settings = settings.map(|(name, value)| Setting::new(name, value)).collect::<Result<Vec<_>, _>>()?;
@@ -97,31 +98,31 @@ fn configure(lab: &Context<impl Nodes>, topology: &Topology) -> Result<()> {
     if several && lab.version_at_least(18) && !settings.iter().any(|s| s.name() == ORIGINS) {
         settings.extend(Setting::new(ORIGINS, MAX_ORIGINS));
     }
-    if lab.syncs_slots() {
+    if lab.syncs_failover_slots() {
         settings.extend(SLOT_SYNC_SETTINGS.iter().flat_map(|name| Setting::new(name, "on")));
     }
-    *locked(&lab.cluster.settings) = settings;
-    lab.conditions().regions = Regions::of(topology);
+    *lock_ignoring_poison(&lab.cluster.settings) = settings;
+    lab.network_conditions().regions = Regions::from_topology(topology);
     Ok(())
 }
 
-async fn prepare_templates<R: Runtime>(lab: &Arc<Context<R>>, groups: usize) -> Result<()> {
+async fn prepare_templates<R: Runtime>(lab: &Arc<Context<R>>, group_count: usize) -> Result<()> {
     let (progress, mut phases) = mpsc::unbounded_channel();
     let listener = Arc::clone(lab);
     let showing = tokio::spawn(async move {
         while let Some(text) = phases.recv().await {
-            listener.notify(Msg::Phase(None, text)).await;
+            listener.send_to_model(Msg::Phase(None, text)).await;
         }
     });
-    let templates: Vec<TemplateSpec> = (0..groups).map(|group| conf::template(&lab.key, group)).collect();
-    let done = lab.runtime.prepare(&templates, &progress).await;
+    let templates: Vec<TemplateSpec> = (0..group_count).map(|group| conf::template_spec(&lab.key, group)).collect();
+    let done = lab.runtime.prepare_templates(&templates, &progress).await;
     showing.abort();
     Ok(done?)
 }
 
 /// Bring-up is over: the standby no longer needs to retry every 20 ms. Nothing waits for this change.
 fn reset_retry_interval(lab: &Context<impl Nodes>, name: NodeName) {
-    let Ok(control) = lab.control(&name) else { return };
+    let Ok(control) = lab.control_connection(&name) else { return };
     tokio::spawn(async move {
         if let Err(why) = control.alter_system(standby::RETRY_INTERVAL, None).await {
             tracing::warn!(%name, %why, "wal_retrieve_retry_interval stays short");
@@ -129,38 +130,40 @@ fn reset_retry_interval(lab: &Context<impl Nodes>, name: NodeName) {
     });
 }
 
-pub async fn reset(op: &Operation<impl Runtime>, topology: &Topology) -> ActionResult {
+pub async fn reset_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> ActionResult {
     let lab = &op.lab;
     lab.stop_writers().await;
-    consoles::close_all(lab);
+    consoles::close_all_sessions(lab);
     let names = lab.node_names();
     for handle in std::mem::take(&mut *lab.nodes()).into_values() {
         handle.sampler_token.cancel();
     }
-    link::clear(lab);
+    link::remove_all_links(lab);
     lab.clients.configs.lock().await.clear();
     let gone = join_all(names.iter().map(|name| lab.runtime.destroy(name))).await;
     gone.into_iter().collect::<Result<(), _>>()?;
     for name in &names {
-        op.steps.node(name, "rm -f -v", "stopped and its directory removed");
+        op.steps.record_container_command(name, "rm -f -v", "stopped and its directory removed");
     }
-    let done = bring_up(op, topology).await;
+    let done = bring_up_cluster(op, topology).await;
     lab.start_writers(topology.groups().len())?;
     done
 }
 
 /// Reads the rows of every node, for the verdict.
-pub async fn verify(op: &Operation<impl Nodes>, nodes: &[NodeName]) -> ActionResult {
-    op.steps.note("every node: the rows of replab.writes as unbroken runs; its system_identifier and the marker row");
+pub async fn read_rows_for_verification(op: &Operation<impl Nodes>, nodes: &[NodeName]) -> ActionResult {
+    op.steps.record_note(
+        "every node: the rows of replab.writes as unbroken runs; its system_identifier and the marker row",
+    );
     let read = join_all(nodes.iter().map(|node| async {
-        let read = async { Ok::<_, Failure>(op.lab.control(node)?.read_rows().await?) };
+        let read = async { Ok::<_, Failure>(op.lab.control_connection(node)?.read_visible_writes().await?) };
         (node.clone(), read.await.unwrap_or_else(|Failure(why)| NodeReading::Unreadable(why)))
     }));
     let read = read.await;
     let mut written = BTreeMap::new();
     for (node, reading) in &read {
         if matches!(reading, NodeReading::Rows { .. })
-            && let Ok(own) = op.lab.control(node)?.written().await
+            && let Ok(own) = op.lab.control_connection(node)?.changes_per_writer().await
         {
             written.insert(node.clone(), own);
         }
@@ -169,7 +172,7 @@ pub async fn verify(op: &Operation<impl Nodes>, nodes: &[NodeName]) -> ActionRes
 }
 
 /// Removes everything of the lab, when it closes.
-pub async fn close<R: Runtime>(lab: &Arc<Context<R>>) -> Result<()> {
+pub async fn tear_down_lab<R: Runtime>(lab: &Arc<Context<R>>) -> Result<()> {
     lab.shutdown.cancel();
     lab.stop_writers().await;
     lab.links().clear();

@@ -9,100 +9,104 @@ use std::sync::atomic::Ordering;
 use crate::drive::subscriptions::failover;
 use crate::drive::{ActionResult, Context, Failure, NodeHandle, Operation, Result, link, node};
 use crate::model::lab::messages::OpOutput;
-use crate::model::{NodeName, locked};
+use crate::model::{NodeName, lock_ignoring_poison};
 use crate::observe;
 use crate::pg::control::Control;
 use crate::pg::secret::Secret;
 use crate::pg::{conf, sql};
 use crate::runtime::{DataOrigin, Nodes, Power, Runtime};
 
-pub async fn follow(op: &Operation<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> ActionResult {
-    op.execute(upstream, &sql::create_slots(&[standby.as_str()])).await?;
-    let from = link::open(&op.lab, standby, upstream).await?;
-    let conninfo = standby::point(&op.lab, standby, &from).await?;
-    op.steps.setting(standby, standby::CONNINFO, Some(&conninfo));
+pub async fn follow_upstream(op: &Operation<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> ActionResult {
+    op.run_and_show_sql(upstream, &sql::create_slots(&[standby.as_str()])).await?;
+    let from = link::open_link_to_upstream(&op.lab, standby, upstream).await?;
+    let conninfo = standby::set_primary_conninfo(&op.lab, standby, &from).await?;
+    op.steps.record_setting_change(standby, standby::CONNINFO, Some(&conninfo));
     standby::change_upstream(op, standby, upstream).await;
-    failover::sync_slots(&op.lab, upstream);
-    op.lab.sample_all().await;
+    failover::spawn_slot_sync(&op.lab, upstream);
+    op.lab.sample_all_nodes().await;
     Ok(OpOutput::Plain)
 }
 
-pub async fn follow_all(op: &Operation<impl Nodes>, standbys: &[NodeName], upstream: &NodeName) -> ActionResult {
+pub async fn make_standbys_follow(
+    op: &Operation<impl Nodes>,
+    standbys: &[NodeName],
+    upstream: &NodeName,
+) -> ActionResult {
     let mut missed = Vec::new();
     for standby in standbys {
-        if let Err(Failure(why)) = follow(op, standby, upstream).await {
+        if let Err(Failure(why)) = follow_upstream(op, standby, upstream).await {
             missed.push((standby.clone(), why));
         }
     }
     Ok(OpOutput::Followed { missed })
 }
 
-pub async fn add(op: &Operation<impl Runtime>, name: &NodeName, upstream: &NodeName) -> ActionResult {
-    op.lab.control(upstream)?;
-    op.lab.conditions().regions.join(name, upstream);
-    op.execute(upstream, &sql::create_slots(&[name.as_str()])).await?;
+pub async fn add_standby(op: &Operation<impl Runtime>, name: &NodeName, upstream: &NodeName) -> ActionResult {
+    op.lab.control_connection(upstream)?;
+    op.lab.network_conditions().regions.place_with_upstream(name, upstream);
+    op.run_and_show_sql(upstream, &sql::create_slots(&[name.as_str()])).await?;
     if let Err(failure) = create_standby(op, name, upstream).await {
-        undo_add(&op.lab, name, Some(upstream)).await;
+        clean_up_failed_add(&op.lab, name, Some(upstream)).await;
         return Err(failure);
     }
-    link::clients::reroute(op).await?;
-    op.lab.sample_all().await;
+    link::clients::update_client_relays(op).await?;
+    op.lab.sample_all_nodes().await;
     Ok(OpOutput::Plain)
 }
 
 async fn create_standby(op: &Operation<impl Runtime>, name: &NodeName, upstream: &NodeName) -> Result<()> {
     let lab = &op.lab;
-    lab.phase(name, "pg_basebackup").await;
+    lab.show_node_activity(name, "pg_basebackup").await;
     lab.runtime.create(name, DataOrigin::Empty, &[conf::passfile(&lab.passwords.replication)]).await?;
-    let from = link::open(lab, name, upstream).await?;
+    let from = link::open_link_to_upstream(lab, name, upstream).await?;
     let arrivals = link::connection_count(lab, name, upstream);
-    let copied = standby::run_job(op, name, &conf::base_backup_job(&from)).await;
-    copied.map_err(|failure| link::blocked(lab, name, upstream, arrivals).unwrap_or(failure))?;
-    let needed = lab.control(upstream)?.altered_limits().await?;
-    let files = standby::files(lab, name, &from, &needed)?;
-    op.steps.files(name, &files);
-    lab.runtime.put(name, &files).await?;
-    lab.phase(name, "starting").await;
+    let copied = standby::run_postgres_program(op, name, &conf::base_backup_job(&from)).await;
+    copied.map_err(|failure| link::firewall_failure(lab, name, upstream, arrivals).unwrap_or(failure))?;
+    let needed = lab.control_connection(upstream)?.altered_limit_settings().await?;
+    let files = standby::build_config_files(lab, name, &from, &needed)?;
+    op.steps.record_written_files(name, &files);
+    lab.runtime.write_files(name, &files).await?;
+    lab.show_node_activity(name, "starting").await;
     let control = tokio::select! {
-        started = start(lab, name, Some(upstream)) => started?,
+        started = launch_and_wait_until_ready(lab, name, Some(upstream)) => started?,
         why = standby::detect_blocked_startup(lab, name, upstream) => return Err(why),
     };
     spawn_sampler(lab, name);
-    link::dial(lab, name).await?;
+    link::point_relays_at_node(lab, name).await?;
     standby::wait_for_streaming(lab, name, upstream, standby::STREAM_TIMEOUT).await?;
-    failover::sync_slots(lab, upstream);
+    failover::spawn_slot_sync(lab, upstream);
     Ok(control.alter_system(standby::RETRY_INTERVAL, None).await?)
 }
 
-pub async fn add_fresh(op: &Operation<impl Runtime>, name: &NodeName) -> ActionResult {
-    if let Err(failure) = create_fresh(op, name).await {
-        undo_add(&op.lab, name, None).await;
+pub async fn add_initdb_node(op: &Operation<impl Runtime>, name: &NodeName) -> ActionResult {
+    if let Err(failure) = create_initdb_node(op, name).await {
+        clean_up_failed_add(&op.lab, name, None).await;
         return Err(failure);
     }
-    op.lab.sample_all().await;
+    op.lab.sample_all_nodes().await;
     Ok(OpOutput::Plain)
 }
 
-async fn create_fresh(op: &Operation<impl Runtime>, name: &NodeName) -> Result<()> {
+async fn create_initdb_node(op: &Operation<impl Runtime>, name: &NodeName) -> Result<()> {
     let lab = &op.lab;
-    lab.phase(name, "initdb").await;
-    lab.runtime.create(name, DataOrigin::Empty, &[conf::superuser_file(&lab.passwords)]).await?;
-    standby::run_job(op, name, &conf::initdb_job(&lab.key)).await?;
-    lab.runtime.put(name, &conf::fresh_files(name, &lab.passwords, &lab.settings(), &[])).await?;
-    lab.phase(name, "starting").await;
-    start(lab, name, None).await?;
+    lab.show_node_activity(name, "initdb").await;
+    lab.runtime.create(name, DataOrigin::Empty, &[conf::superuser_password_file(&lab.passwords)]).await?;
+    standby::run_postgres_program(op, name, &conf::initdb_job(&lab.key)).await?;
+    lab.runtime.write_files(name, &conf::files_after_initdb(name, &lab.passwords, &lab.settings(), &[])).await?;
+    lab.show_node_activity(name, "starting").await;
+    launch_and_wait_until_ready(lab, name, None).await?;
     spawn_sampler(lab, name);
-    link::dial(lab, name).await
+    link::point_relays_at_node(lab, name).await
 }
 
-/// Starts a new node, and doesn't wait until it answers. New links to the node stay closed until [`link::dial`].
-pub async fn launch(
+/// Starts a new node, and doesn't wait until it answers. New links to the node stay closed until [`link::point_relays_at_node`].
+pub async fn launch_without_waiting(
     lab: &Context<impl Power>,
     node: &NodeName,
     upstream: Option<&NodeName>,
     passwords: Vec<Secret>,
 ) -> Result<Control> {
-    locked(&lab.cluster.own_slots).insert(node.to_string());
+    lock_ignoring_poison(&lab.cluster.own_slots).insert(node.to_string());
     lab.runtime.start(node).await?;
     let control = Control::new(lab.runtime.control_address(node).await?, passwords);
     let handle =
@@ -113,9 +117,13 @@ pub async fn launch(
     Ok(control)
 }
 
-/// Like [`launch`], but waits until the node responds.
-async fn start(lab: &Context<impl Power>, node: &NodeName, upstream: Option<&NodeName>) -> Result<Control> {
-    let control = launch(lab, node, upstream, lab.control_passwords()).await?;
+/// Like [`launch_without_waiting`], but waits until the node responds.
+async fn launch_and_wait_until_ready(
+    lab: &Context<impl Power>,
+    node: &NodeName,
+    upstream: Option<&NodeName>,
+) -> Result<Control> {
+    let control = launch_without_waiting(lab, node, upstream, lab.control_passwords()).await?;
     node::wait_until_ready(lab, node, &control).await?;
     Ok(control)
 }
@@ -123,23 +131,33 @@ async fn start(lab: &Context<impl Power>, node: &NodeName, upstream: Option<&Nod
 pub fn spawn_sampler(lab: &Context<impl Nodes>, node: &NodeName) {
     if let Some(handle) = lab.nodes().get(node) {
         let subscribes = lab.cluster.has_groups.load(Ordering::Relaxed);
-        observe::watch(node.clone(), handle.control.clone(), subscribes, lab.out.clone(), handle.sampler_token.clone());
+        observe::sample_until_stopped(
+            node.clone(),
+            handle.control.clone(),
+            subscribes,
+            lab.out.clone(),
+            handle.sampler_token.clone(),
+        );
     }
 }
 
-async fn undo_add(lab: &Context<impl Runtime>, name: &NodeName, upstream: Option<&NodeName>) {
+async fn clean_up_failed_add(lab: &Context<impl Runtime>, name: &NodeName, upstream: Option<&NodeName>) {
     if let Err(why) = remove_node(lab, name, upstream).await {
         tracing::warn!(%name, %why, "could not clean up after a failed add");
     }
 }
 
-pub async fn remove(op: &Operation<impl Runtime>, node: &NodeName, upstream: Option<&NodeName>) -> ActionResult {
-    op.steps.node(node, "rm -f -v", "stopped and its directory removed");
+pub async fn run_remove_action(
+    op: &Operation<impl Runtime>,
+    node: &NodeName,
+    upstream: Option<&NodeName>,
+) -> ActionResult {
+    op.steps.record_container_command(node, "rm -f -v", "stopped and its directory removed");
     if let Some(upstream) = upstream {
-        op.steps.sql(upstream, sql::drop_slot(node.as_str()));
+        op.steps.record_sql(upstream, sql::drop_slot(node.as_str()));
     }
     remove_node(&op.lab, node, upstream).await?;
-    op.lab.sample_all().await;
+    op.lab.sample_all_nodes().await;
     Ok(OpOutput::Plain)
 }
 
@@ -148,8 +166,8 @@ async fn remove_node(lab: &Context<impl Runtime>, node: &NodeName, upstream: Opt
         handle.sampler_token.cancel();
     }
     lab.runtime.destroy(node).await?;
-    link::forget(lab, node);
-    if let Some(control) = upstream.and_then(|upstream| lab.control(upstream).ok()) {
+    link::remove_links_of_node(lab, node);
+    if let Some(control) = upstream.and_then(|upstream| lab.control_connection(upstream).ok()) {
         standby::drop_slot(&control, node.as_str()).await?;
     }
     Ok(())

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use crate::drive::compare::cleanup;
-use crate::drive::lab::consoles::result_of;
+use crate::drive::lab::consoles::to_sql_result;
 use crate::drive::polling::{RELOAD_TIMEOUT, sample_until};
 use crate::drive::{ActionResult, Context, Failure, Operation, Result, link};
 use crate::model::lab::messages::OpOutput;
@@ -27,7 +27,11 @@ const START_TIMEOUT: Duration = Duration::from_mins(1);
 const FINAL_SAMPLE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Kills, stops, starts, freezes or thaws all processes of a node.
-pub async fn power(op: &Operation<impl Power>, power: commands::PowerAction, node: &NodeName) -> ActionResult {
+pub async fn apply_power_action(
+    op: &Operation<impl Power>,
+    power: commands::PowerAction,
+    node: &NodeName,
+) -> ActionResult {
     let lab = &op.lab;
     if matches!(power, commands::PowerAction::Kill | commands::PowerAction::Freeze) {
         // The node's position is needed later, when it can't answer any more. A node that doesn't answer now has nothing new to report.
@@ -35,7 +39,7 @@ pub async fn power(op: &Operation<impl Power>, power: commands::PowerAction, nod
     }
     match power {
         commands::PowerAction::Kill => {
-            op.steps.node(node, "kill", "kill -9 of the postmaster and all its children");
+            op.steps.record_container_command(node, "kill", "kill -9 of the postmaster and all its children");
             lab.runtime.kill(node).await?;
             link::on_node_stopped(lab, node);
         }
@@ -46,34 +50,34 @@ pub async fn power(op: &Operation<impl Power>, power: commands::PowerAction, nod
             start(op, node).await?;
         }
         commands::PowerAction::Freeze => {
-            op.steps.node(node, "pause", "kill -STOP of the postmaster and all its children");
+            op.steps.record_container_command(node, "pause", "kill -STOP of the postmaster and all its children");
             lab.runtime.freeze(node).await?;
         }
         commands::PowerAction::Thaw => {
-            op.steps.node(node, "unpause", "kill -CONT of the postmaster and all its children");
+            op.steps.record_container_command(node, "unpause", "kill -CONT of the postmaster and all its children");
             lab.runtime.thaw(node).await?;
-            lab.control(node)?.reset().await;
-            lab.sample_all().await;
+            lab.control_connection(node)?.reset_connection().await;
+            lab.sample_all_nodes().await;
         }
     }
     Ok(OpOutput::Plain)
 }
 
 pub async fn stop(op: &Operation<impl Power>, node: &NodeName) -> Result<()> {
-    op.steps.node(node, "stop", "pg_ctl stop -m fast");
-    op.lab.phase(node, "stopping").await;
+    op.steps.record_container_command(node, "stop", "pg_ctl stop -m fast");
+    op.lab.show_node_activity(node, "stopping").await;
     let done = op.lab.runtime.stop(node, STOP_TIMEOUT).await;
-    op.lab.phase(node, "").await;
+    op.lab.show_node_activity(node, "").await;
     done?;
     link::on_node_stopped(&op.lab, node);
     Ok(())
 }
 
 pub async fn start(op: &Operation<impl Power>, node: &NodeName) -> Result<()> {
-    op.steps.node(node, "start", "pg_ctl start");
-    op.lab.phase(node, "starting").await;
+    op.steps.record_container_command(node, "start", "pg_ctl start");
+    op.lab.show_node_activity(node, "starting").await;
     let done = start_server(&op.lab, node).await;
-    op.lab.phase(node, "").await;
+    op.lab.show_node_activity(node, "").await;
     done
 }
 
@@ -81,19 +85,19 @@ async fn start_server(lab: &Context<impl Power>, node: &NodeName) -> Result<()> 
     lab.runtime.start(node).await?;
     let control = lab.refresh_control(node).await?;
     // A server that has ended already has no address.
-    match link::dial(lab, node).await {
-        Err(_) if !lab.runtime.is_up(node).await.unwrap_or(true) => return Err(exited_during_startup(node).await),
+    match link::point_relays_at_node(lab, node).await {
+        Err(_) if !lab.runtime.is_up(node).await.unwrap_or(true) => return Err(startup_exit_failure(node).await),
         dialled => dialled?,
     }
     wait_until_ready(lab, node, &control).await?;
     link::on_node_ready(lab, node);
-    cleanup::undo_on(lab, node).await;
-    lab.sample_all().await;
+    cleanup::undo_comparison_after_restart(lab, node).await;
+    lab.sample_all_nodes().await;
     Ok(())
 }
 
 /// Waits for the server's last log lines: they are still in transit, and belong to the failure.
-async fn exited_during_startup(node: &NodeName) -> Failure {
+async fn startup_exit_failure(node: &NodeName) -> Failure {
     sleep(LIVENESS_INTERVAL).await;
     Failure(format!("{node} ended while it started; its log says why"))
 }
@@ -111,29 +115,34 @@ pub async fn wait_for_exit(lab: &Context<impl Power>, node: &NodeName) -> Failur
     loop {
         sleep(LIVENESS_INTERVAL).await;
         if !lab.runtime.is_up(node).await.unwrap_or(true) {
-            return exited_during_startup(node).await;
+            return startup_exit_failure(node).await;
         }
     }
 }
 
-pub async fn set(op: &Operation<impl Nodes>, nodes: &[NodeName], name: &str, value: &str) -> ActionResult {
+pub async fn alter_setting_on_nodes(
+    op: &Operation<impl Nodes>,
+    nodes: &[NodeName],
+    name: &str,
+    value: &str,
+) -> ActionResult {
     let value = (!value.eq_ignore_ascii_case("default")).then_some(value);
     let (mut missed, mut reached) = (Vec::new(), Vec::new());
     for node in nodes {
-        let control = op.lab.control(node)?;
+        let control = op.lab.control_connection(node)?;
         // ALTER SYSTEM would change nothing now, and might keep the server from starting next time.
         if control.has_row(&sql::needs_restart(name)).await.unwrap_or(false) {
             return Err(Failure(format!(
                 "{name} takes effect only when a server starts; `set` changes what a reload can"
             )));
         }
-        op.steps.setting(node, name, value);
+        op.steps.record_setting_change(node, name, value);
         match control.alter_system(name, value).await {
             Ok(()) => reached.push(node.as_str()),
             Err(why) => missed.push(format!("{node}: {why}")),
         }
     }
-    op.lab.sample_all().await;
+    op.lab.sample_all_nodes().await;
     match (missed.is_empty(), reached.is_empty()) {
         (true, _) => Ok(OpOutput::Plain),
         (_, true) => Err(Failure(missed.join("; "))),
@@ -142,7 +151,11 @@ pub async fn set(op: &Operation<impl Nodes>, nodes: &[NodeName], name: &str, val
 }
 
 /// Raises settings that need a restart, in the file that ALTER SYSTEM writes: the server may be down because of them.
-pub async fn raise(op: &Operation<impl Runtime>, node: &NodeName, settings: &[(String, u64)]) -> ActionResult {
+pub async fn raise_restart_settings(
+    op: &Operation<impl Runtime>,
+    node: &NodeName,
+    settings: &[(String, u64)],
+) -> ActionResult {
     let runtime = &op.lab.runtime;
     if runtime.is_up(node).await? {
         stop(op, node).await?;
@@ -150,42 +163,43 @@ pub async fn raise(op: &Operation<impl Runtime>, node: &NodeName, settings: &[(S
     let found = runtime.read(node, &NodePath::Data(conf::AUTO_CONF.to_owned())).await?;
     let text = found.ok_or_else(|| Failure(format!("there is no database in {node}")))?;
     let raised = settings.iter().map(|(name, value)| Setting::new(name, &value.to_string()));
-    let file = [conf::raised_file(&text, &raised.collect::<Result<Vec<_>, _>>()?)];
-    op.steps.files(node, &file);
-    runtime.put(node, &file).await?;
+    let file = [conf::auto_conf_with_settings(&text, &raised.collect::<Result<Vec<_>, _>>()?)];
+    op.steps.record_written_files(node, &file);
+    runtime.write_files(node, &file).await?;
     start(op, node).await?;
     Ok(OpOutput::Plain)
 }
 
 /// Appends a line to one of a server's files: the last line of a setting wins.
-pub async fn append_line(op: &Operation<impl Runtime>, node: &NodeName, file: &str, line: &str) -> ActionResult {
+pub async fn append_config_line(op: &Operation<impl Runtime>, node: &NodeName, file: &str, line: &str) -> ActionResult {
     let (lab, path) = (&op.lab, NodePath::Data(file.to_owned()));
     let before = lab.runtime.read(node, &path).await?.unwrap_or_default();
     let mut line = line.to_owned();
     for upstream in lab.node_names() {
         let placeholder = format!("{{to {upstream}}}");
         if line.contains(&placeholder) {
-            let from = link::open(lab, node, &upstream).await?;
-            line = line.replace(&placeholder, &conf::escaped_conninfo(&from, &lab.passfile(node)));
+            let from = link::open_link_to_upstream(lab, node, &upstream).await?;
+            line = line.replace(&placeholder, &conf::escaped_conninfo(&from, &lab.passfile_path(node)));
         }
     }
-    op.steps.files(node, &[NodeFile { path: path.clone(), text: line.clone() }]);
+    op.steps.record_written_files(node, &[NodeFile { path: path.clone(), text: line.clone() }]);
     let text = if line.is_empty() { before } else { format!("{before}{line}\n") };
-    lab.runtime.put(node, &[NodeFile { path, text }]).await?;
+    lab.runtime.write_files(node, &[NodeFile { path, text }]).await?;
     Ok(OpOutput::Plain)
 }
 
 /// What a server's configuration files set, apart from defaults.
-pub async fn files(op: &Operation<impl Nodes>, node: &NodeName) -> ActionResult {
-    op.steps.sql(node, FILES);
-    let answer = op.lab.control(node)?.run_text(Privileges::Owner, FILES, QueryLimits::default()).await?;
-    Ok(OpOutput::Files(result_of(answer)))
+pub async fn read_config_file_settings(op: &Operation<impl Nodes>, node: &NodeName) -> ActionResult {
+    op.steps.record_sql(node, FILES);
+    let answer =
+        op.lab.control_connection(node)?.run_sql_text(Privileges::Owner, FILES, QueryLimits::default()).await?;
+    Ok(OpOutput::Files(to_sql_result(answer)))
 }
 
-pub async fn replay(op: &Operation<impl Nodes>, node: &NodeName, pause: bool) -> ActionResult {
-    op.execute(node, if pause { sql::REPLAY_PAUSE } else { sql::REPLAY_RESUME }).await?;
+pub async fn set_wal_replay_paused(op: &Operation<impl Nodes>, node: &NodeName, pause: bool) -> ActionResult {
+    op.run_and_show_sql(node, if pause { sql::REPLAY_PAUSE } else { sql::REPLAY_RESUME }).await?;
     if pause {
-        sample_until(&op.lab.control(node)?, RELOAD_TIMEOUT, |sample| sample.replay_paused).await?;
+        sample_until(&op.lab.control_connection(node)?, RELOAD_TIMEOUT, |sample| sample.replay_paused).await?;
     }
     op.lab.sample_node(node).await;
     Ok(OpOutput::Plain)

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use crate::drive::{Context, Result};
 use crate::model::lab::messages::{Milestone, Msg};
-use crate::model::{ExactStep, NodeName, OpId, locked};
+use crate::model::{ExactStep, NodeName, OpId, lock_ignoring_poison};
 use crate::pg::sql;
 use crate::runtime::{NodeFile, NodeJob, NodePath, Nodes};
 
@@ -18,23 +18,23 @@ pub struct Operation<R: Nodes> {
 
 impl<R: Nodes> Operation<R> {
     pub fn new(lab: &Arc<Context<R>>, id: OpId) -> Self {
-        let steps = Steps { command_line: lab.runtime.command_line(), all: Mutex::default() };
+        let steps = Steps { command_line: lab.runtime.engine_cli_and_name_prefix(), all: Mutex::default() };
         Self { lab: Arc::clone(lab), id, steps }
     }
 
     /// The same operation, for a part whose steps are not shown.
-    pub fn unlisted(&self) -> Self {
+    pub fn with_hidden_steps(&self) -> Self {
         Self::new(&self.lab, self.id)
     }
 
     pub async fn report_progress(&self, report_progress: Milestone) {
-        self.lab.notify(Msg::Reached(self.id, report_progress)).await;
+        self.lab.send_to_model(Msg::Reached(self.id, report_progress)).await;
     }
 
     /// Runs SQL on a node, and shows it among the steps.
-    pub async fn execute(&self, node: &NodeName, text: &str) -> Result<()> {
-        let control = self.lab.control(node)?;
-        self.steps.sql(node, text);
+    pub async fn run_and_show_sql(&self, node: &NodeName, text: &str) -> Result<()> {
+        let control = self.lab.control_connection(node)?;
+        self.steps.record_sql(node, text);
         Ok(control.execute(text).await?)
     }
 }
@@ -48,22 +48,22 @@ pub struct Steps {
 
 impl Steps {
     pub fn push(&self, step: ExactStep) {
-        locked(&self.all).push(step);
+        lock_ignoring_poison(&self.all).push(step);
     }
 
     /// SQL exactly as it is sent, without prose: the user may paste it.
-    pub fn sql(&self, node: &NodeName, text: impl Display) {
+    pub fn record_sql(&self, node: &NodeName, text: impl Display) {
         self.push(ExactStep::Sql { node: node.clone(), text: text.to_string() });
     }
 
     /// A setting that is set or (None) reset, and the reload.
-    pub fn setting(&self, node: &NodeName, name: &str, value: Option<&str>) {
-        self.sql(node, sql::alter_system(name, value));
-        self.sql(node, sql::RELOAD);
+    pub fn record_setting_change(&self, node: &NodeName, name: &str, value: Option<&str>) {
+        self.record_sql(node, sql::alter_system(name, value));
+        self.record_sql(node, sql::RELOAD);
     }
 
     /// Files in a node's data directory. Private files are left out, because they hold passwords.
-    pub fn files(&self, node: &NodeName, files: &[NodeFile]) {
+    pub fn record_written_files(&self, node: &NodeName, files: &[NodeFile]) {
         for file in files {
             let NodePath::Data(path) = &file.path else { continue };
             let lines = file.text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
@@ -73,25 +73,25 @@ impl Steps {
     }
 
     /// A PostgreSQL program that runs for a node.
-    pub fn program(&self, node: &NodeName, job: &NodeJob) {
+    pub fn record_program_run(&self, node: &NodeName, job: &NodeJob) {
         let argv = std::iter::once(&job.program).chain(&job.args).map(ToString::to_string).collect();
         self.push(ExactStep::Program { node: node.clone(), argv });
     }
 
     /// Something done to the lab's own parts, or a remark about the steps, in prose.
-    pub fn note(&self, text: impl Display) {
+    pub fn record_note(&self, text: impl Display) {
         self.push(ExactStep::Note(text.to_string()));
     }
 
     /// A verb of the engine ("kill", "pause") on a node, and what the lab does instead where the engine has no program.
-    pub fn node(&self, node: &NodeName, verb: &str, instead: &str) {
+    pub fn record_container_command(&self, node: &NodeName, docker_verb: &str, process_equivalent: &str) {
         self.push(match &self.command_line {
-            Some((program, names)) => ExactStep::Engine(format!("{program} {verb} {names}{node}")),
-            None => ExactStep::Note(format!("{node}: {instead}")),
+            Some((program, names)) => ExactStep::Engine(format!("{program} {docker_verb} {names}{node}")),
+            None => ExactStep::Note(format!("{node}: {process_equivalent}")),
         });
     }
 
-    pub fn take(&self) -> Vec<ExactStep> {
-        std::mem::take(&mut locked(&self.all))
+    pub fn take_all(&self) -> Vec<ExactStep> {
+        std::mem::take(&mut lock_ignoring_poison(&self.all))
     }
 }

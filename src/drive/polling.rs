@@ -14,7 +14,7 @@ pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(4);
 pub const RELOAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Polls until `accept` holds or `limit` expires; returns the last result.
-pub async fn poll<T, E, F>(
+pub async fn poll_until_accepted<T, E, F>(
     limit: Duration,
     interval: Duration,
     query: impl Fn() -> F,
@@ -34,11 +34,11 @@ where
 }
 
 /// Polls until the result is true; false on timeout.
-pub async fn poll_until<E, F>(limit: Duration, interval: Duration, query: impl Fn() -> F) -> Result<bool, E>
+pub async fn poll_until_true<E, F>(limit: Duration, interval: Duration, query: impl Fn() -> F) -> Result<bool, E>
 where
     F: Future<Output = Result<bool, E>>,
 {
-    poll(limit, interval, query, |yes| *yes).await
+    poll_until_accepted(limit, interval, query, |yes| *yes).await
 }
 
 /// The first sample that satisfies `accept`. Errors are ignored until `limit` expires.

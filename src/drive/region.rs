@@ -7,12 +7,13 @@ use crate::runtime::Nodes;
 /// Sets the distances between nodes and clients; faults stay.
 pub async fn set_distances(op: &Operation<impl Nodes>, regions: &Regions) -> ActionResult {
     {
-        let mut conditions = op.lab.conditions();
+        let mut conditions = op.lab.network_conditions();
         conditions.regions = regions.clone();
         for (pair, link) in op.lab.links().iter() {
-            if link.apply(pair, &conditions) {
-                let away = regions.away(&pair.0, &pair.1).map_or("next to it".to_owned(), |away| away.to_string());
-                op.steps.note(format!("relay {} to {}: {away}", pair.0, pair.1));
+            if link.apply_network_conditions(pair, &conditions) {
+                let away =
+                    regions.distance_between(&pair.0, &pair.1).map_or("next to it".to_owned(), |away| away.to_string());
+                op.steps.record_note(format!("relay {} to {}: {away}", pair.0, pair.1));
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::drive::polling::{RELOAD_TIMEOUT, SAMPLE_INTERVAL, poll_until, sample_until};
+use crate::drive::polling::{RELOAD_TIMEOUT, SAMPLE_INTERVAL, poll_until_true, sample_until};
 use crate::drive::{ActionResult, Failure, Operation};
 use crate::model::NodeName;
 use crate::model::lab::messages::OpOutput;
@@ -17,14 +17,19 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// `nudge`: also makes a small local write, so that standbys reply: commits that wait under the old rule are rechecked
 /// only at the next reply (facts, "Lag and detection"). The nudge is part of the heartbeat, and is left out while that is off.
-pub async fn apply(op: &Operation<impl Nodes>, node: &NodeName, rule: &SyncRule, nudge: bool) -> ActionResult {
-    let control = op.lab.control(node)?;
-    let names = rule.setting();
-    op.steps.setting(node, SETTING, Some(&names));
-    if nudge {
-        op.steps.sql(node, sql::NUDGE);
-        op.steps.note("(the nudge makes standbys reply, so that waiting commits are rechecked)");
-        control.set_rule(&names).await?;
+pub async fn apply_sync_rule(
+    op: &Operation<impl Nodes>,
+    node: &NodeName,
+    rule: &SyncRule,
+    wake_waiting_commits: bool,
+) -> ActionResult {
+    let control = op.lab.control_connection(node)?;
+    let names = rule.to_setting_value();
+    op.steps.record_setting_change(node, SETTING, Some(&names));
+    if wake_waiting_commits {
+        op.steps.record_sql(node, sql::NUDGE);
+        op.steps.record_note("(the nudge makes standbys reply, so that waiting commits are rechecked)");
+        control.set_sync_standby_names(&names).await?;
     } else {
         control.alter_system(SETTING, Some(&names)).await?;
     }
@@ -41,13 +46,13 @@ pub async fn apply(op: &Operation<impl Nodes>, node: &NodeName, rule: &SyncRule,
 
 /// Waits until the new rule takes effect; false on timeout.
 pub async fn wait_until_effective(control: &Control, limit: Duration) -> Result<bool, ControlError> {
-    poll_until(limit, SAMPLE_INTERVAL, || control.has_row(sql::CHECKPOINTER_RESPONSIVE)).await
+    poll_until_true(limit, SAMPLE_INTERVAL, || control.has_row(sql::CHECKPOINTER_RESPONSIVE)).await
 }
 
-pub async fn cancel_waiting(op: &Operation<impl Nodes>, node: &NodeName, terminate: bool) -> ActionResult {
+pub async fn cancel_waiting_commits(op: &Operation<impl Nodes>, node: &NodeName, terminate: bool) -> ActionResult {
     let text = sql::cancel_sync_waits(terminate);
-    op.steps.sql(node, &text);
-    let count = op.lab.control(node)?.query_value(&text).await?;
+    op.steps.record_sql(node, &text);
+    let count = op.lab.control_connection(node)?.query_value(&text).await?;
     op.lab.sample_node(node).await;
     Ok(OpOutput::Sessions(count))
 }

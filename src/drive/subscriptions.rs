@@ -9,13 +9,13 @@ use std::sync::Mutex;
 use futures_util::future::try_join_all;
 
 use crate::drive::member::standby::{STREAM_TIMEOUT, drop_slot};
-use crate::drive::polling::{POLL_INTERVAL, poll_until};
+use crate::drive::polling::{POLL_INTERVAL, poll_until_true};
 use crate::drive::{ActionResult, Context, Failure, Operation, Result, link};
 use crate::model::lab::messages::{Msg, OpOutput};
 use crate::model::nodes::topology::{GroupName, Subscription, Topology};
 use crate::model::primaries::shared_rows::ConflictPolicy;
 use crate::model::primaries::subscriptions::ResolvedSubscription;
-use crate::model::{Lsn, NodeName, locked};
+use crate::model::{Lsn, NodeName, lock_ignoring_poison};
 use crate::pg::conf::{self, Setting};
 use crate::pg::sql::{self, shared_rows};
 use crate::runtime::Nodes;
@@ -26,13 +26,13 @@ pub struct Subscriptions {
     placed: Mutex<Vec<ResolvedSubscription>>,
     /// Subscribers that moved to a new primary without a slot for them, until that is reported.
     moved_without_slot: Mutex<Vec<GroupName>>,
-    /// Standbys that may not copy slots yet, with their own setting from before ([`failover::sync_slots`]).
+    /// Standbys that may not copy slots yet, with their own setting from before ([`failover::spawn_slot_sync`]).
     held_slot_sync: Mutex<BTreeMap<NodeName, Option<Setting>>>,
 }
 
 impl Subscriptions {
     pub fn all(&self) -> Vec<ResolvedSubscription> {
-        locked(&self.placed).clone()
+        lock_ignoring_poison(&self.placed).clone()
     }
 
     pub fn published_by(&self, publisher: &NodeName) -> Vec<ResolvedSubscription> {
@@ -48,61 +48,65 @@ pub async fn create_all(op: &Operation<impl Nodes>, topology: &Topology) -> Resu
         Some(ResolvedSubscription { plan: plan.clone(), publisher, subscriber })
     };
     let placed: Vec<ResolvedSubscription> = topology.subscriptions.iter().filter_map(locate).collect();
-    locked(&op.lab.subscriptions.placed).clone_from(&placed);
+    lock_ignoring_poison(&op.lab.subscriptions.placed).clone_from(&placed);
     if placed.is_empty() {
         return Ok(());
     }
-    op.lab.notify(Msg::Phase(None, "joining the groups".to_owned())).await;
-    create(op, &placed).await
+    op.lab.send_to_model(Msg::Phase(None, "joining the groups".to_owned())).await;
+    create_slots_and_subscribe(op, &placed).await
 }
 
 /// Creates subscriptions between running groups.
-pub async fn join(op: &Operation<impl Nodes>, placed: &[ResolvedSubscription], policy: ConflictPolicy) -> ActionResult {
-    for ResolvedSubscription { plan, publisher, .. } in placed {
+pub async fn subscribe_running_groups(
+    op: &Operation<impl Nodes>,
+    subscriptions: &[ResolvedSubscription],
+    policy: ConflictPolicy,
+) -> ActionResult {
+    for ResolvedSubscription { plan, publisher, .. } in subscriptions {
         // An old slot would send old changes.
-        drop_slot(&op.lab.control(publisher)?, &plan.name()).await?;
+        drop_slot(&op.lab.control_connection(publisher)?, &plan.name()).await?;
     }
-    set_conflict_policy(op, &servers(placed), policy).await?;
-    if let Err(failure) = create(op, placed).await {
+    set_conflict_policy(op, &endpoint_nodes(subscriptions), policy).await?;
+    if let Err(failure) = create_slots_and_subscribe(op, subscriptions).await {
         // A slot without its subscription would keep WAL for ever.
-        for subscription in placed {
-            drop_subscription(op, subscription).await;
+        for subscription in subscriptions {
+            drop_and_list_leftovers(op, subscription).await;
         }
         return Err(failure);
     }
-    locked(&op.lab.subscriptions.placed).extend_from_slice(placed);
-    for subscription in placed {
-        failover::sync_slots(&op.lab, &subscription.publisher);
+    lock_ignoring_poison(&op.lab.subscriptions.placed).extend_from_slice(subscriptions);
+    for subscription in subscriptions {
+        failover::spawn_slot_sync(&op.lab, &subscription.publisher);
     }
     Ok(OpOutput::Plain)
 }
 
 /// The servers at the ends of these subscriptions, each once.
-fn servers(placed: &[ResolvedSubscription]) -> Vec<NodeName> {
-    let ends: BTreeSet<&NodeName> = placed.iter().flat_map(|one| [&one.publisher, &one.subscriber]).collect();
+fn endpoint_nodes(subscriptions: &[ResolvedSubscription]) -> Vec<NodeName> {
+    let ends: BTreeSet<&NodeName> = subscriptions.iter().flat_map(|one| [&one.publisher, &one.subscriber]).collect();
     ends.into_iter().cloned().collect()
 }
 
-async fn create(op: &Operation<impl Nodes>, placed: &[ResolvedSubscription]) -> Result<()> {
-    let (lab, synced) = (&op.lab, op.lab.syncs_slots());
-    locked(&lab.cluster.own_slots).extend(placed.iter().map(|one| one.plan.name()));
-    for_all(placed, |one| &one.publisher, |one| create_slot(lab, one)).await?;
-    for_all(placed, |one| &one.subscriber, |one| subscribe(lab, one)).await?;
-    for ResolvedSubscription { plan, publisher, subscriber } in placed {
-        op.steps.sql(publisher, sql::create_logical_slot(&plan.name(), synced));
-        op.steps.sql(subscriber, sql::create_subscription(&plan.name(), "...", plan.origin(), synced));
+async fn create_slots_and_subscribe(op: &Operation<impl Nodes>, subscriptions: &[ResolvedSubscription]) -> Result<()> {
+    let (lab, synced) = (&op.lab, op.lab.syncs_failover_slots());
+    lock_ignoring_poison(&lab.cluster.own_slots).extend(subscriptions.iter().map(|one| one.plan.name()));
+    run_serially_per_server(subscriptions, |one| &one.publisher, |one| create_slot(lab, one)).await?;
+    run_serially_per_server(subscriptions, |one| &one.subscriber, |one| subscribe(lab, one)).await?;
+    for ResolvedSubscription { plan, publisher, subscriber } in subscriptions {
+        op.steps.record_sql(publisher, sql::create_logical_slot(&plan.name(), synced));
+        op.steps.record_sql(subscriber, sql::create_subscription(&plan.name(), "...", plan.origin_option(), synced));
     }
-    for_all(placed, |one| &one.publisher, |one| wait_for_streaming(lab, one)).await
+    run_serially_per_server(subscriptions, |one| &one.publisher, |one| wait_for_streaming(lab, one)).await
 }
 
 /// Runs concurrently across servers but sequentially on each: a new slot waits for running transactions.
-async fn for_all<'a, F: Future<Output = Result<()>>>(
-    placed: &'a [ResolvedSubscription],
+async fn run_serially_per_server<'a, F: Future<Output = Result<()>>>(
+    subscriptions: &'a [ResolvedSubscription],
     server: fn(&ResolvedSubscription) -> &NodeName,
     work: impl Fn(&'a ResolvedSubscription) -> F,
 ) -> Result<()> {
     let mut servers: BTreeMap<&NodeName, Vec<F>> = BTreeMap::new();
-    for subscription in placed {
+    for subscription in subscriptions {
         servers.entry(server(subscription)).or_default().push(work(subscription));
     }
     let in_turn = |works: Vec<F>| async {
@@ -115,26 +119,26 @@ async fn for_all<'a, F: Future<Output = Result<()>>>(
 }
 
 async fn create_slot(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<()> {
-    let text = sql::create_logical_slot(&subscription.plan.name(), lab.syncs_slots());
-    Ok(lab.control(&subscription.publisher)?.with_long_timeout().execute(&text).await?)
+    let text = sql::create_logical_slot(&subscription.plan.name(), lab.syncs_failover_slots());
+    Ok(lab.control_connection(&subscription.publisher)?.with_long_timeout().execute(&text).await?)
 }
 
 async fn subscribe(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<()> {
     let ResolvedSubscription { plan, subscriber, .. } = subscription;
-    let conninfo = conninfo(lab, subscription).await?;
-    let text = sql::create_subscription(&plan.name(), &conninfo, plan.origin(), lab.syncs_slots());
-    Ok(lab.control(subscriber)?.with_long_timeout().execute(&text).await?)
+    let conninfo = publisher_conninfo(lab, subscription).await?;
+    let text = sql::create_subscription(&plan.name(), &conninfo, plan.origin_option(), lab.syncs_failover_slots());
+    Ok(lab.control_connection(subscriber)?.with_long_timeout().execute(&text).await?)
 }
 
-async fn conninfo(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<String> {
-    let from = link::open(lab, &subscription.subscriber, &subscription.publisher).await?;
-    Ok(conf::subscription_conninfo(&from, &lab.passfile(&subscription.subscriber)))
+async fn publisher_conninfo(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<String> {
+    let from = link::open_link_to_upstream(lab, &subscription.subscriber, &subscription.publisher).await?;
+    Ok(conf::subscription_conninfo(&from, &lab.passfile_path(&subscription.subscriber)))
 }
 
 async fn wait_for_streaming(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<()> {
     let ResolvedSubscription { plan, publisher: from, subscriber: to } = subscription;
-    let (control, names) = (lab.control(from)?, [plan.name()]);
-    if !poll_until(STREAM_TIMEOUT, POLL_INTERVAL, || control.streams_to(&names)).await? {
+    let (control, names) = (lab.control_connection(from)?, [plan.name()]);
+    if !poll_until_true(STREAM_TIMEOUT, POLL_INTERVAL, || control.is_streaming_to_all(&names)).await? {
         let limit = STREAM_TIMEOUT.as_secs();
         return Err(Failure(format!("{to} has received no changes from {from} after {limit} s; its log says why")));
     }
@@ -142,18 +146,18 @@ async fn wait_for_streaming(lab: &Context<impl Nodes>, subscription: &ResolvedSu
 }
 
 /// Drops subscriptions. An unresponsive server blocks nothing: leftovers are reported and can be dropped later.
-pub async fn leave(op: &Operation<impl Nodes>, placed: &[ResolvedSubscription]) -> ActionResult {
+pub async fn drop_subscriptions(op: &Operation<impl Nodes>, subscriptions: &[ResolvedSubscription]) -> ActionResult {
     let mut missed = Vec::new();
-    for subscription in placed {
+    for subscription in subscriptions {
         let name = subscription.plan.name();
-        let left = drop_subscription(op, subscription).await;
+        let left = drop_and_list_leftovers(op, subscription).await;
         if left.is_empty() {
-            locked(&op.lab.subscriptions.placed).retain(|kept| kept.plan.name() != name);
+            lock_ignoring_poison(&op.lab.subscriptions.placed).retain(|kept| kept.plan.name() != name);
         }
         missed.extend(left.into_iter().map(|why| (name.clone(), why)));
     }
-    let still_joined = servers(&op.lab.subscriptions.all());
-    for node in servers(placed).into_iter().filter(|node| !still_joined.contains(node)) {
+    let still_joined = endpoint_nodes(&op.lab.subscriptions.all());
+    for node in endpoint_nodes(subscriptions).into_iter().filter(|node| !still_joined.contains(node)) {
         // A server without subscriptions needs no conflict policy.
         drop(set_conflict_policy(op, &[node], ConflictPolicy::Off).await);
     }
@@ -161,15 +165,15 @@ pub async fn leave(op: &Operation<impl Nodes>, placed: &[ResolvedSubscription]) 
 }
 
 /// Drops a subscription without contacting its publisher, which may be gone, and then drops its slot. Says what is left, and why.
-async fn drop_subscription(op: &Operation<impl Nodes>, subscription: &ResolvedSubscription) -> Vec<String> {
+async fn drop_and_list_leftovers(op: &Operation<impl Nodes>, subscription: &ResolvedSubscription) -> Vec<String> {
     let ResolvedSubscription { plan, publisher, subscriber } = subscription;
     let (name, mut left) = (plan.name(), Vec::new());
-    op.steps.sql(subscriber, sql::drop_subscription(&name));
-    let dropped = async { Ok::<_, Failure>(op.lab.control(subscriber)?.drop_subscription(&name).await?) };
+    op.steps.record_sql(subscriber, sql::drop_subscription(&name));
+    let dropped = async { Ok::<_, Failure>(op.lab.control_connection(subscriber)?.drop_subscription(&name).await?) };
     left.extend(dropped.await.err().map(|why| format!("{subscriber} still has {name}: {why}")));
-    link::remove(&op.lab, subscriber, publisher);
-    op.steps.sql(publisher, sql::drop_slot(&name));
-    let freed = async { drop_slot(&op.lab.control(publisher)?, &name).await };
+    link::remove_link(&op.lab, subscriber, publisher);
+    op.steps.record_sql(publisher, sql::drop_slot(&name));
+    let freed = async { drop_slot(&op.lab.control_connection(publisher)?, &name).await };
     left.extend(freed.await.err().map(|why| format!("{publisher} still keeps WAL for {name}: {why}")));
     left
 }
@@ -181,18 +185,23 @@ pub async fn set_conflict_policy(
     policy: ConflictPolicy,
 ) -> ActionResult {
     for node in nodes {
-        op.execute(node, &shared_rows::set_conflict_policy(policy)).await?;
+        op.run_and_show_sql(node, &shared_rows::set_conflict_policy(policy)).await?;
     }
     Ok(OpOutput::Plain)
 }
 
 /// Makes a subscription skip a transaction that it can't apply.
-pub async fn skip(op: &Operation<impl Nodes>, name: &str, node: &NodeName, end: Lsn) -> ActionResult {
-    op.execute(node, &sql::skip_transaction(name, end)).await?;
-    let (control, has_skipped) = (op.lab.control(node)?, sql::has_skipped(name));
+pub async fn skip_failing_transaction(
+    op: &Operation<impl Nodes>,
+    subscription_name: &str,
+    node: &NodeName,
+    finish_lsn: Lsn,
+) -> ActionResult {
+    op.run_and_show_sql(node, &sql::skip_transaction(subscription_name, finish_lsn)).await?;
+    let (control, has_skipped) = (op.lab.control_connection(node)?, sql::is_skip_done(subscription_name));
     // `disable_on_error` may have disabled it.
-    control.execute(&sql::enable_subscription(name, true)).await?;
-    if !poll_until(STREAM_TIMEOUT, POLL_INTERVAL, || control.has_row(&has_skipped)).await? {
+    control.execute(&sql::enable_subscription(subscription_name, true)).await?;
+    if !poll_until_true(STREAM_TIMEOUT, POLL_INTERVAL, || control.has_row(&has_skipped)).await? {
         let limit = STREAM_TIMEOUT.as_secs();
         return Err(Failure(format!("{node} has not skipped the transaction after {limit} s; its log says why")));
     }
@@ -200,9 +209,13 @@ pub async fn skip(op: &Operation<impl Nodes>, name: &str, node: &NodeName, end: 
 }
 
 /// Sets whether subscriptions are disabled when a change can't be applied, or try again.
-pub async fn disable_on_error(op: &Operation<impl Nodes>, placed: &[ResolvedSubscription], on: bool) -> ActionResult {
-    for ResolvedSubscription { plan, subscriber, .. } in placed {
-        op.execute(subscriber, &sql::disable_on_error(&plan.name(), on)).await?;
+pub async fn set_disable_on_error(
+    op: &Operation<impl Nodes>,
+    subscriptions: &[ResolvedSubscription],
+    on: bool,
+) -> ActionResult {
+    for ResolvedSubscription { plan, subscriber, .. } in subscriptions {
+        op.run_and_show_sql(subscriber, &sql::disable_on_error(&plan.name(), on)).await?;
     }
     Ok(OpOutput::Plain)
 }

@@ -10,11 +10,11 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use crate::drive::{Context, Result};
-use crate::model::lab::groups::clients_of;
+use crate::model::lab::groups::client_id_range_of;
 use crate::model::lab::messages::WriterPlan;
 use crate::model::network::links::LinkEnd;
 use crate::model::work::readers::ReadTargets;
-use crate::model::{NodeName, locked};
+use crate::model::{NodeName, lock_ignoring_poison};
 use crate::runtime::Nodes;
 use crate::workload::{self, ReaderPool, Writers};
 
@@ -51,36 +51,40 @@ pub struct ClientConfig {
 }
 
 impl ClientConfig {
-    fn of(all: &mut BTreeMap<usize, Self>, group: usize) -> &mut Self {
+    fn get_or_insert_for_group(all: &mut BTreeMap<usize, Self>, group: usize) -> &mut Self {
         all.entry(group).or_insert_with(|| Self { group, ..Self::default() })
     }
 
-    fn address(&self) -> Option<SocketAddr> {
+    fn target_address(&self) -> Option<SocketAddr> {
         self.target.as_ref().map(|(_, address)| *address)
     }
 }
 
 impl<R: Nodes> Context<R> {
-    fn running(&self) -> MutexGuard<'_, Vec<GroupClients>> {
-        locked(&self.clients.running)
+    fn lock_running_clients(&self) -> MutexGuard<'_, Vec<GroupClients>> {
+        lock_ignoring_poison(&self.clients.running)
     }
 
     /// Starts the clients of `groups` groups. Their numbers start at 1, and one million later in
     /// each next group. No table of this cluster has rows of earlier clients with the same numbers.
-    pub fn start_writers(&self, groups: usize) -> std::io::Result<()> {
-        for group in 0..groups.max(1) {
-            let (events, forwarding_writes) = workload::forward(self.out.clone(), group);
-            let writers = Writers::spawn(self.passwords.writer.clone(), *clients_of(group).start(), events)?;
-            let (metrics, forwarding_reads) = workload::forward_reads(self.out.clone(), group);
-            let readers = ReaderPool::spawn(self.passwords.writer.clone(), writers.acked(), metrics)?;
-            self.running().push(GroupClients { writers, readers, forwarding: [forwarding_writes, forwarding_reads] });
+    pub fn start_writers(&self, group_count: usize) -> std::io::Result<()> {
+        for group in 0..group_count.max(1) {
+            let (events, forwarding_writes) = workload::spawn_write_event_forwarder(self.out.clone(), group);
+            let writers = Writers::spawn(self.passwords.writer.clone(), *client_id_range_of(group).start(), events)?;
+            let (metrics, forwarding_reads) = workload::spawn_read_metrics_forwarder(self.out.clone(), group);
+            let readers = ReaderPool::spawn(self.passwords.writer.clone(), writers.acked_writes(), metrics)?;
+            self.lock_running_clients().push(GroupClients {
+                writers,
+                readers,
+                forwarding: [forwarding_writes, forwarding_reads],
+            });
         }
         Ok(())
     }
 
     /// Ends the clients; returns when their last results have been sent: later results come from new clients, even under the same numbers.
     pub(super) async fn stop_writers(&self) {
-        let all = std::mem::take(&mut *self.running());
+        let all = std::mem::take(&mut *self.lock_running_clients());
         for GroupClients { writers, readers, forwarding } in all {
             readers.stop().await;
             writers.stop().await;
@@ -92,36 +96,38 @@ impl<R: Nodes> Context<R> {
     /// Whether any client is currently writing continuously.
     pub(super) fn has_write_load(&self) -> bool {
         let writes = |plan: workload::WriterConfig| !(plan.paused || plan.held || plan.clients == 0);
-        self.running().iter().any(|group| writes(group.writers.plan()))
+        self.lock_running_clients().iter().any(|group| writes(group.writers.plan()))
     }
 
     /// Makes a group's clients write `count` rows in addition to their plan.
-    pub fn burst(&self, group: usize, count: u32) {
-        if let Some(group) = self.running().get(group) {
-            group.writers.burst(u64::from(count));
+    pub fn write_extra_rows(&self, group: usize, count: u32) {
+        if let Some(group) = self.lock_running_clients().get(group) {
+            group.writers.request_write_burst(u64::from(count));
         }
     }
 
     /// Sends a group's writers their plan, with the current address of their server.
     pub async fn set_write_plan(&self, group: usize, plan: &WriterPlan) {
         let mut all = self.clients.configs.lock().await;
-        let config = ClientConfig::of(&mut all, group);
+        let config = ClientConfig::get_or_insert_for_group(&mut all, group);
         config.writes.clone_from(plan);
-        config.target = plan.target.clone().zip(self.address_if_any(plan.target.as_ref()).await);
+        config.target = plan.target.clone().zip(self.optional_client_address(plan.target.as_ref()).await);
         self.send_write_plan(config, plan.paused);
     }
 
     /// Sends a group's readers their plan, with the servers' current addresses.
     pub async fn set_read_plan(&self, group: usize, reads: &ReadTargets) {
         let mut all = self.clients.configs.lock().await;
-        let config = ClientConfig::of(&mut all, group);
+        let config = ClientConfig::get_or_insert_for_group(&mut all, group);
         config.reads.clone_from(reads);
         self.send_read_plan(config).await;
     }
 
     fn send_write_plan(&self, config: &ClientConfig, paused: bool) {
-        if let Some(group) = self.running().get(config.group) {
-            group.writers.set(workload::WriterConfig { paused, ..workload::plan(&config.writes, config.address()) });
+        if let Some(group) = self.lock_running_clients().get(config.group) {
+            group
+                .writers
+                .set_plan(workload::WriterConfig { paused, ..workload::plan(&config.writes, config.target_address()) });
         }
     }
 
@@ -129,14 +135,14 @@ impl<R: Nodes> Context<R> {
         let mut servers = Vec::new();
         for node in &reads.nodes {
             let address = match &reads.region {
-                Some(region) => self.address_from(region, node).await,
+                Some(region) => self.node_address_for_region(region, node).await,
                 None => self.client_address(node).await,
             };
             servers.extend(address.map(|address| (node.clone(), address)));
         }
-        let written_at = self.address_if_any(reads.written_at.as_ref()).await;
-        if let Some(group) = self.running().get(*group) {
-            group.readers.set(workload::read_plan(reads, servers, written_at));
+        let written_at = self.optional_client_address(reads.written_at.as_ref()).await;
+        if let Some(group) = self.lock_running_clients().get(*group) {
+            group.readers.set_plan(workload::build_read_plan(reads, servers, written_at));
         }
     }
 
@@ -149,7 +155,7 @@ impl<R: Nodes> Context<R> {
         }
     }
 
-    async fn address_if_any(&self, node: Option<&NodeName>) -> Option<SocketAddr> {
+    async fn optional_client_address(&self, node: Option<&NodeName>) -> Option<SocketAddr> {
         self.client_address(node?).await.ok()
     }
 
@@ -167,7 +173,11 @@ impl<R: Nodes> Context<R> {
     /// Waits until `accept(connected, in_flight)` holds or `limit` expires.
     async fn wait_for_writers(&self, config: &ClientConfig, limit: Duration, accept: impl Fn(usize, usize) -> bool) {
         let end = Instant::now() + limit;
-        let counts = || self.running().get(config.group).map(|group| group.writers.counts(config.address()));
+        let counts = || {
+            self.lock_running_clients()
+                .get(config.group)
+                .map(|group| group.writers.connected_and_in_flight(config.target_address()))
+        };
         while Instant::now() < end && counts().is_some_and(|(connected, in_flight)| !accept(connected, in_flight)) {
             sleep(POLL_INTERVAL).await;
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use crate::exam::{TransactionWrites, TrialMetrics, TrialReport, WireEvent};
 use crate::model::NodeName;
-use crate::model::basics::text::{micros, plural, singular_or_plural};
+use crate::model::basics::text::{count_with_noun, format_micros, singular_or_plural};
 use crate::model::work::exam::{Grade, Trial};
 
 /// A program has recovered when it has worked this long without a refused write.
@@ -69,14 +69,14 @@ struct TrialFault {
 }
 
 fn format_ms(ms: u64) -> String {
-    micros(ms * 1_000)
+    format_micros(ms * 1_000)
 }
 
 impl Evidence {
     /// Records an event on a connection to a node.
-    pub fn record(&mut self, now: u64, number: u64, node: &NodeName, event: WireEvent) {
+    pub fn record_wire_event(&mut self, now: u64, connection_id: u64, node: &NodeName, event: WireEvent) {
         let new = || ObservedConnection { node: node.clone(), waits_since: None, refused_since: None };
-        let connection = self.connections.entry(number).or_insert_with(new);
+        let connection = self.connections.entry(connection_id).or_insert_with(new);
         match event {
             WireEvent::Opened => self.opened += 1,
             WireEvent::RequestSent => connection.waits_since = connection.waits_since.or(Some(now)),
@@ -93,13 +93,13 @@ impl Evidence {
             WireEvent::InTransaction => self.has_transactions = true,
             WireEvent::Committed(writes) => {
                 connection.refused_since = None;
-                self.commit(now, node, writes);
+                self.record_commit(now, node, writes);
             }
             WireEvent::Withheld(writes) => {
                 self.fault.withheld = Some(writes);
-                self.unanswered(writes);
+                self.record_unanswered_commit(writes);
             }
-            WireEvent::Unknown(writes) => self.unanswered(writes),
+            WireEvent::Unknown(writes) => self.record_unanswered_commit(writes),
             WireEvent::Error(state) => {
                 if state == READ_ONLY {
                     connection.refused_since.get_or_insert(now);
@@ -109,16 +109,16 @@ impl Evidence {
                 *self.errors.entry(state).or_default() += 1;
             }
             WireEvent::NeedsEncryption => self.needs_encryption = self.needs_encryption.or(Some(true)),
-            WireEvent::Closed => drop(self.connections.remove(&number)),
+            WireEvent::Closed => drop(self.connections.remove(&connection_id)),
         }
     }
 
-    fn unanswered(&mut self, writes: TransactionWrites) {
+    fn record_unanswered_commit(&mut self, writes: TransactionWrites) {
         self.fault.is_routine |= self.commits.contains(&writes.fingerprint);
         self.fault.unknown.push(writes.fingerprint);
     }
 
-    fn commit(&mut self, now: u64, node: &NodeName, writes: TransactionWrites) {
+    fn record_commit(&mut self, now: u64, node: &NodeName, writes: TransactionWrites) {
         let fault = &mut self.fault;
         self.committed = Some((now, node.clone()));
         fault.recovered = fault.recovered.or(fault.ready.map(|_| now));
@@ -134,73 +134,81 @@ impl Evidence {
     }
 
     /// Records the start of a fault on this node. `read` is a standby that the program reads from; those reads must recover too.
-    pub fn start_fault(&mut self, now: u64, node: &NodeName, read: Option<&NodeName>) {
-        let reads =
-            read.and_then(|standby| self.reads.get(standby)).map(|(_, queries)| queries.clone()).unwrap_or_default();
+    pub fn start_fault(&mut self, now: u64, node: &NodeName, read_standby: Option<&NodeName>) {
+        let reads = read_standby
+            .and_then(|standby| self.reads.get(standby))
+            .map(|(_, queries)| queries.clone())
+            .unwrap_or_default();
         self.errors.clear();
         self.fault = TrialFault { at: now, node: Some(node.clone()), reads, ..TrialFault::default() };
     }
 
     /// Whether the program has tried to write since the fault: on this new primary, or on a server that refused it.
-    pub fn has_tried(&self, primary: &NodeName) -> bool {
+    pub fn has_tried_write_since_fault(&self, primary: &NodeName) -> bool {
         self.fault.refused.is_some() || self.committed.as_ref().is_some_and(|(_, node)| node == primary)
     }
 
     /// The cluster accepts writes again, at this node. The program's recovery time starts now.
-    pub fn ready(&mut self, now: u64, primary: &NodeName) {
+    pub fn record_cluster_writable(&mut self, now: u64, primary: &NodeName) {
         self.fault.ready = Some(now);
         self.fault.node.take_if(|failed| failed == primary);
         self.connections.values_mut().filter(|one| one.node == *primary).for_each(|one| one.refused_since = None);
     }
 
     /// The result, once there is one. `limit_ms` is the time to recover; `ended` says how the program ended, if it has.
-    pub fn verdict(&self, trial: Trial, now: u64, limit_ms: u64, ended: Option<&str>) -> Option<TrialReport> {
+    pub fn verdict(&self, trial: Trial, now: u64, limit_ms: u64, program_exit: Option<&str>) -> Option<TrialReport> {
         let ready = self.fault.ready?;
-        let metrics = self.metrics(ready);
-        let failure = match ended {
+        let metrics = self.trial_metrics(ready);
+        let failure = match program_exit {
             Some(how) => Some((format!("The program {how}"), "Catch the error, reconnect, and keep retrying.")),
-            None => self.failure(trial, now, limit_ms, &metrics),
+            None => self.failure_reason_and_advice(trial, now, limit_ms, &metrics),
         };
         let is_steady = failure.is_none() && self.fault.recovered.is_some_and(|at| now >= at + STEADY_MS);
-        if !is_steady && ended.is_none() && now < ready + limit_ms + STEADY_MS {
+        if !is_steady && program_exit.is_none() && now < ready + limit_ms + STEADY_MS {
             return None;
         }
-        let (grade, why, advice) = match failure.or_else(|| self.duplicate_write()) {
+        let (grade, why, advice) = match failure.or_else(|| self.duplicate_write_and_advice()) {
             Some((why, advice)) => (Grade::Failed, why, advice.to_owned()),
             None => (Grade::Passed, pass_summary(&metrics), String::new()),
         };
         Some(TrialReport { trial, grade, why, advice, metrics })
     }
 
-    fn metrics(&self, ready: u64) -> TrialMetrics {
+    fn trial_metrics(&self, writable_at_ms: u64) -> TrialMetrics {
         let fault = &self.fault;
         let hangs = |one: &&ObservedConnection| {
-            fault.node.as_ref() == Some(&one.node) && one.waits_since.is_some_and(|since| since <= ready)
+            fault.node.as_ref() == Some(&one.node) && one.waits_since.is_some_and(|since| since <= writable_at_ms)
         };
         TrialMetrics {
-            outage_ms: ready - fault.at,
-            recovered_ms: fault.recovered.map(|at| at - ready),
+            outage_ms: writable_at_ms - fault.at,
+            recovered_ms: fault.recovered.map(|at| at - writable_at_ms),
             errors: self.errors.clone(),
-            stale_connections: self.stale().count(),
+            stale_connections: self.refused_connections().count(),
             hanging_connections: self.connections.values().filter(hangs).count(),
             unknown_commits: fault.unknown.len(),
             sent_again: (!self.repeats && !fault.is_routine).then_some(fault.again.len()),
         }
     }
 
-    fn stale(&self) -> impl Iterator<Item = (u64, &NodeName)> {
+    fn refused_connections(&self) -> impl Iterator<Item = (u64, &NodeName)> {
         self.connections.values().filter_map(|one| Some((one.refused_since?, &one.node)))
     }
 
     /// Why the program hasn't recovered by now, and what helps.
-    fn failure(&self, trial: Trial, now: u64, limit_ms: u64, metrics: &TrialMetrics) -> Option<(String, &'static str)> {
+    fn failure_reason_and_advice(
+        &self,
+        trial: Trial,
+        now: u64,
+        limit_ms: u64,
+        metrics: &TrialMetrics,
+    ) -> Option<(String, &'static str)> {
         const ONLY_PRIMARIES: &str = "Set target_session_attrs=read-write (JDBC: targetServerType=primary), or close a connection \
                                       after SQLSTATE 25006. A ping doesn't help: a standby answers it.";
         let name = |node: &NodeName| {
             format!("the {} {node}", if self.fault.node.as_ref() == Some(node) { "old primary" } else { "standby" })
         };
-        if let Some((since, node)) = self.stale().min() {
-            let kept = plural(metrics.stale_connections as u64, "connection");
+        if let Some((since, node)) = self.refused_connections().min() {
+            let kept = count_with_noun(metrics.stale_connections as u64, "connection");
             let (server, time) = (name(node), format_ms(now - since));
             let why = format!("The program kept {kept} to {server} for {time}. {node} refuses writes.");
             return Some((why, ONLY_PRIMARIES));
@@ -224,7 +232,10 @@ impl Evidence {
                 _ => "Reconnect after an error, to the address that follows the primary or to a list of all hosts.",
             };
             let writes = if is_late { "No write" } else { "Only some writes" };
-            return Some((format!("{writes} succeeded within {limit}.{}", hanging_note(metrics)), advice));
+            return Some((
+                format!("{writes} succeeded within {limit}.{}", describe_hanging_connections(metrics)),
+                advice,
+            ));
         }
         (!self.fault.reads.is_empty()).then(|| {
             let advice = "Let readers reconnect and accept any server: target_session_attrs=prefer-standby.";
@@ -232,7 +243,7 @@ impl Evidence {
         })
     }
 
-    fn duplicate_write(&self) -> Option<(String, &'static str)> {
+    fn duplicate_write_and_advice(&self) -> Option<(String, &'static str)> {
         (self.fault.is_duplicated && !self.repeats).then(|| {
             let why = "A commit got no answer, and the program sent it again. Both were committed: the same row was inserted twice.";
             (why.to_owned(), "Give the row a key that the client chooses, and retry with ON CONFLICT DO NOTHING.")
@@ -240,12 +251,12 @@ impl Evidence {
     }
 }
 
-fn hanging_note(metrics: &TrialMetrics) -> String {
+fn describe_hanging_connections(metrics: &TrialMetrics) -> String {
     match metrics.hanging_connections as u64 {
         0 => String::new(),
         n => format!(
             " {} still {} for the old primary.",
-            plural(n, "connection"),
+            count_with_noun(n, "connection"),
             singular_or_plural(n, "waits", "wait")
         ),
     }
@@ -253,7 +264,7 @@ fn hanging_note(metrics: &TrialMetrics) -> String {
 
 /// The summary of a passed trial.
 fn pass_summary(metrics: &TrialMetrics) -> String {
-    let unknown = format!(" {} got no answer", plural(metrics.unknown_commits as u64, "commit"));
+    let unknown = format!(" {} got no answer", count_with_noun(metrics.unknown_commits as u64, "commit"));
     let commits = match metrics.sent_again {
         _ if metrics.unknown_commits == 0 => String::new(),
         Some(0) => format!("{unknown}."),

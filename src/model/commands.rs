@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::aliases::{recorded_spelling, standard_name};
+use crate::model::basics::aliases::{resolve_alias, spelling_for_recordings};
 
 pub mod action;
 pub mod admit;
@@ -100,7 +100,7 @@ families! {
 }
 
 /// The table of all commands: parsing, help, completion and docs use it.
-pub fn spellings() -> impl Iterator<Item = &'static CommandSpec> {
+pub fn all_command_specs() -> impl Iterator<Item = &'static CommandSpec> {
     FAMILIES.iter().copied().flatten()
 }
 
@@ -139,8 +139,8 @@ impl Command {
 
     /// Whether a text begins with a verb. Unlike parsing, this doesn't search for a similar one.
     pub fn starts_with_verb(text: &str) -> bool {
-        let verb = text.split_whitespace().next().map(standard_name);
-        spellings().any(|s| Some(s.verb) == verb)
+        let verb = text.split_whitespace().next().map(resolve_alias);
+        all_command_specs().any(|s| Some(s.verb) == verb)
     }
 }
 
@@ -153,14 +153,14 @@ impl FromStr for Command {
         if verb.is_empty() {
             return Err(ParseCommandError::Empty);
         }
-        match spellings().find(|s| s.verb == standard_name(verb)) {
+        match all_command_specs().find(|s| s.verb == resolve_alias(verb)) {
             Some(s) => {
-                let command = (s.parse)(args.trim()).or_else(|| for_group::read(text));
+                let command = (s.parse)(args.trim()).or_else(|| for_group::parse_with_group_suffix(text));
                 command.ok_or(ParseCommandError::Usage { verb: s.verb, usage: s.usage, help: s.help })
             }
             None => Err(ParseCommandError::Verb {
                 verb: verb.chars().take(20).collect(),
-                near: nearest(verb, spellings().map(|s| s.verb)),
+                near: closest_spelling(verb, all_command_specs().map(|s| s.verb)),
             }),
         }
     }
@@ -176,12 +176,12 @@ impl TryFrom<String> for Command {
 
 impl From<Command> for String {
     fn from(command: Command) -> Self {
-        recorded_spelling(&command.to_string())
+        spelling_for_recordings(&command.to_string())
     }
 }
 
 /// The word of `among` most similar to `word`, if it is close enough to be a typing error.
-pub fn nearest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+pub fn closest_spelling<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let word: String = word.chars().take(40).collect();
     let near = candidates.map(|w| (strsim::levenshtein(&word, w), w)).min();
     near.filter(|(d, w)| *d <= 1 + w.len() / 4).map(|(_, w)| w)
@@ -189,7 +189,7 @@ pub fn nearest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Opt
 
 /// Where a command came from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Origin {
+pub enum CommandOrigin {
     /// The user, by key or at the prompt.
     #[serde(rename = "You")]
     User,

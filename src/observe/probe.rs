@@ -21,48 +21,60 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(2);
 const MAX_SILENT_CLOSES: u32 = 3;
 
 /// Probes a node for ever. `address` is called before each connection.
-pub async fn probe<F>(node: &NodeName, every: Duration, key: &Secret, address: impl Fn() -> F, out: &mpsc::Sender<Msg>)
-where
+pub async fn probe_forever<F>(
+    node: &NodeName,
+    interval: Duration,
+    key: &Secret,
+    address: impl Fn() -> F,
+    out: &mpsc::Sender<Msg>,
+) where
     F: Future<Output = Option<SocketAddr>>,
 {
     let mut silent_closes = 0;
     loop {
         let Some(address) = address().await else {
-            sleep(every).await;
+            sleep(interval).await;
             continue;
         };
         let line = timeout(LOGIN_TIMEOUT, ProbeConnection::connect(address, key)).await;
         let line = line.unwrap_or_else(|_| Err(ProbeError::Unavailable("no answer to the log-in".to_owned())));
         silent_closes = if matches!(line, Err(ProbeError::Closed)) { silent_closes + 1 } else { 0 };
         let pause =
-            if line.is_ok() || (1..MAX_SILENT_CLOSES).contains(&silent_closes) { RECONNECT_DELAY } else { every };
+            if line.is_ok() || (1..MAX_SILENT_CLOSES).contains(&silent_closes) { RECONNECT_DELAY } else { interval };
         match line {
-            Ok(line) => poll_connection(line, node, every, out).await,
+            Ok(line) => poll_connection(line, node, interval, out).await,
             Err(ProbeError::Closed) if silent_closes < MAX_SILENT_CLOSES => {}
-            Err(ProbeError::Closed) => report(out, node, Probe::Refused("closed without a word".to_owned())).await,
-            Err(ProbeError::Refused(why)) => report(out, node, Probe::Refused(why)).await,
-            Err(ProbeError::Full(why)) => report(out, node, Probe::Full(why)).await,
+            Err(ProbeError::Closed) => {
+                send_probe_result(out, node, Probe::Refused("closed without a reply".to_owned())).await;
+            }
+            Err(ProbeError::Refused(why)) => send_probe_result(out, node, Probe::Refused(why)).await,
+            Err(ProbeError::Full(why)) => send_probe_result(out, node, Probe::Full(why)).await,
             Err(ProbeError::Unavailable(why)) => tracing::debug!(%node, why, "no probe"),
         }
         sleep(pause).await;
     }
 }
 
-async fn poll_connection(mut line: ProbeConnection, node: &NodeName, every: Duration, out: &mpsc::Sender<Msg>) {
-    while !line.has_ended() {
-        match timeout(HANG_TIMEOUT, line.probe()).await {
-            Ok(Ok(Some(seen))) => report(out, node, seen).await,
+async fn poll_connection(
+    mut connection: ProbeConnection,
+    node: &NodeName,
+    interval: Duration,
+    out: &mpsc::Sender<Msg>,
+) {
+    while !connection.has_ended() {
+        match timeout(HANG_TIMEOUT, connection.probe()).await {
+            Ok(Ok(Some(seen))) => send_probe_result(out, node, seen).await,
             Ok(Ok(None)) => {}
             Ok(Err(_)) | Err(_) => return,
         }
         tokio::select! {
-            () = sleep(every) => {}
-            () = line.ended() => return,
+            () = sleep(interval) => {}
+            () = connection.wait_until_closed() => return,
         }
     }
 }
 
-async fn report(out: &mpsc::Sender<Msg>, node: &NodeName, probe: Probe) {
+async fn send_probe_result(out: &mpsc::Sender<Msg>, node: &NodeName, probe: Probe) {
     // The receiver is gone only when the lab is shutting down.
     drop(out.send(Msg::Probed(node.clone(), probe)).await);
 }

@@ -21,7 +21,7 @@ pub fn watch_disk_space<R: Nodes>(lab: &Arc<Context<R>>) {
         loop {
             let started = Instant::now();
             let free = timeout(DISK_SPACE_TIMEOUT, lab.runtime.free_bytes()).await.ok().flatten();
-            lab.notify(Msg::Observed(Observation::Disk(free))).await;
+            lab.send_to_model(Msg::Observed(Observation::Disk(free))).await;
             tokio::select! {
                 () = lab.shutdown.cancelled() => return,
                 () = tokio::time::sleep(DISK_SPACE_INTERVAL.max(started.elapsed() * 100)) => {}
@@ -32,22 +32,22 @@ pub fn watch_disk_space<R: Nodes>(lab: &Arc<Context<R>>) {
 
 /// Turns the runtime's events into messages until the lab ends. Relays get the new address of a node that started, and none for one that ended.
 pub fn forward_events<R: Nodes>(lab: &Arc<Context<R>>) {
-    let Some(mut events) = lab.runtime.events() else { return };
+    let Some(mut events) = lab.runtime.take_event_receiver() else { return };
     let lab = Arc::clone(lab);
     tokio::spawn(async move {
         while let Some(event) = lab.shutdown.run_until_cancelled(events.recv()).await.flatten() {
             if let RuntimeEvent::State(node, NodeState::Exited(_) | NodeState::Running) = &event {
                 let (lab, node) = (Arc::clone(&lab), node.clone());
-                tokio::spawn(async move { drive::redial(&lab, &node).await });
+                tokio::spawn(async move { drive::refresh_relay_targets(&lab, &node).await });
             }
-            if lab.out.send(Msg::Observed(observation(event))).await.is_err() {
+            if lab.out.send(Msg::Observed(event_to_observation(event))).await.is_err() {
                 return;
             }
         }
     });
 }
 
-fn observation(event: RuntimeEvent) -> Observation {
+fn event_to_observation(event: RuntimeEvent) -> Observation {
     match event {
         RuntimeEvent::State(node, state) => Observation::Node(node, NodeObservation::State(state)),
         RuntimeEvent::Log(node, lines) => Observation::Node(node, NodeObservation::Log(lines)),

@@ -5,7 +5,7 @@
 //! `ReadyForQuery` after it acknowledges the write. The test `the_classifiers_table_on_a_real_server` proves it by a terminated backend:
 //! `CommandComplete` arrives, then WARNING 57P01, then the end. What arrives after `ReadyForQuery`, such as a FATAL, is about no write at all.
 
-use crate::model::safe_text;
+use crate::model::escape_control_chars;
 use crate::model::work::ledger::Ack;
 use crate::pg::control::ServerError;
 
@@ -46,20 +46,20 @@ impl Classifier {
         match frame.tag {
             b'C' => self.inserted = frame.body == EXPECTED_TAG,
             b'N' => {
-                let notice = read_fields(frame.body);
+                let notice = parse_error_fields(frame.body);
                 if notice.severity == "WARNING" {
                     self.cancelled |= notice.routine == SYNC_REP_WAIT_ROUTINE;
                     self.diagnostic = Some(Box::new(notice));
                 }
             }
             b'E' => {
-                let error = read_fields(frame.body);
+                let error = parse_error_fields(frame.body);
                 self.error = error.severity == "ERROR";
                 self.diagnostic = Some(Box::new(error));
                 // FATAL and PANIC end the session: nothing more can decide this write.
-                return (!self.error).then(|| self.outcome(Ack::Unknown));
+                return (!self.error).then(|| self.take_outcome(Ack::Unknown));
             }
-            b'Z' => return Some(self.outcome(self.at_ready(frame.body))),
+            b'Z' => return Some(self.take_outcome(self.ack_at_ready_for_query(frame.body))),
             // BindComplete, ParameterStatus, NotificationResponse and the like say nothing about the write.
             _ => {}
         }
@@ -67,12 +67,12 @@ impl Classifier {
     }
 
     /// The connection ended before `ReadyForQuery`.
-    pub fn closed(mut self) -> WriteOutcome {
-        self.outcome(Ack::Unknown)
+    pub fn outcome_after_disconnect(mut self) -> WriteOutcome {
+        self.take_outcome(Ack::Unknown)
     }
 
-    fn at_ready(&self, status: &[u8]) -> Ack {
-        match (self.error, self.inserted, status) {
+    fn ack_at_ready_for_query(&self, transaction_status: &[u8]) -> Ack {
+        match (self.error, self.inserted, transaction_status) {
             // An ERROR after CommandComplete came from the commit itself: it was rolled back too.
             (true, _, b"I") => Ack::Failed,
             (false, true, b"I") if self.cancelled => Ack::AckedWithWarning,
@@ -81,17 +81,17 @@ impl Classifier {
         }
     }
 
-    fn outcome(&mut self, ack: Ack) -> WriteOutcome {
+    fn take_outcome(&mut self, ack: Ack) -> WriteOutcome {
         WriteOutcome { ack, diagnostic: self.diagnostic.take() }
     }
 }
 
 /// Reads the fields of an `ErrorResponse` or `NoticeResponse` (manual, "Error and Notice Message Fields"). `V` is the severity that is never translated.
-pub fn read_fields(body: &[u8]) -> ServerError {
+pub fn parse_error_fields(body: &[u8]) -> ServerError {
     let mut error = ServerError::default();
     for field in body.split(|byte| *byte == 0) {
         let Some((kind, text)) = field.split_first() else { continue };
-        let text = safe_text(&String::from_utf8_lossy(text));
+        let text = escape_control_chars(&String::from_utf8_lossy(text));
         match kind {
             b'S' if error.severity.is_empty() => error.severity = text,
             b'V' => error.severity = text,
@@ -134,7 +134,7 @@ mod tests {
                 return outcome.ack;
             }
         }
-        classifier.closed().ack
+        classifier.outcome_after_disconnect().ack
     }
 
     const CANCELLED: &str = "N WARNING 01000 canceling wait for synchronous replication due to user request";
@@ -176,10 +176,10 @@ mod tests {
 
     #[test]
     fn error_fields_are_parsed_and_sanitized() {
-        let error = read_fields(b"SFEHLER\0VERROR\0C22012\0Mdivision\x1b[2J\0Dd\0Hh\0\0");
+        let error = parse_error_fields(b"SFEHLER\0VERROR\0C22012\0Mdivision\x1b[2J\0Dd\0Hh\0\0");
         assert_eq!((error.severity.as_str(), error.code.as_str()), ("ERROR", "22012"));
         assert_eq!(error.message, "division\\u{1b}[2J");
         assert_eq!(error.detail.as_deref(), Some("d"));
-        assert_eq!(read_fields(b"SWARNING\0\0").severity, "WARNING");
+        assert_eq!(parse_error_fields(b"SWARNING\0\0").severity, "WARNING");
     }
 }

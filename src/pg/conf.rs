@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::model::basics::text::conf_value;
+use crate::model::basics::text::quote_conf_value;
 use crate::model::{Lsn, NodeName};
 use crate::pg::quote::{conninfo_value, is_setting_name, passfile_field};
 use crate::pg::secret::{Passwords, Secret, TemplateKey};
@@ -72,13 +72,13 @@ host  lab,postgres replab all scram-sha-256
 ";
 
 /// The template of all labs that share `key`. Each group has its own, so that no two groups of a lab have the same system identifier.
-pub fn template(key: &TemplateKey, group: usize) -> TemplateSpec {
+pub fn template_spec(key: &TemplateKey, group: usize) -> TemplateSpec {
     let initdb = ["--wal-segsize=1", "--encoding=UTF8", "--locale=C", "--no-sync", "--no-instructions"];
     TemplateSpec {
         initdb: initdb.map(str::to_owned).to_vec(),
         conf: if group == 0 { CONF.to_owned() } else { format!("{CONF}# Group {}.\n", group + 1) },
         hba: HBA.to_owned(),
-        sql: sql::template(key.verifier.reveal()),
+        sql: sql::template_setup_script(key.verifier.reveal()),
     }
 }
 
@@ -115,12 +115,12 @@ impl Setting {
     }
 }
 
-fn line(name: &str, value: &str) -> String {
-    format!("{name} = {}\n", conf_value(value))
+fn setting_line(name: &str, value: &str) -> String {
+    format!("{name} = {}\n", quote_conf_value(value))
 }
 
-fn lines(settings: &[Setting]) -> String {
-    settings.iter().map(|setting| line(&setting.name, &setting.value)).collect()
+fn setting_lines(settings: &[Setting]) -> String {
+    settings.iter().map(|setting| setting_line(&setting.name, &setting.value)).collect()
 }
 
 impl std::str::FromStr for Setting {
@@ -137,7 +137,7 @@ pub const AUTO_CONF: &str = "postgresql.auto.conf";
 
 /// The settings of the whole lab (`--set`). They are separate from the template, so that one template serves all labs. ALTER SYSTEM overrides them.
 fn overrides_file(settings: &[Setting]) -> NodeFile {
-    data("replab.conf", lines(settings))
+    data_dir_file("replab.conf", setting_lines(settings))
 }
 
 /// Where a standby gets its WAL from.
@@ -156,7 +156,7 @@ impl Upstream {
         Self { host, port, slot: Some(standby.as_str().to_owned()) }
     }
 
-    fn login(&self) -> String {
+    fn login_conninfo(&self) -> String {
         format!("host={} port={} user={}", conninfo_value(&self.host), self.port, sql::REPL_ROLE)
     }
 }
@@ -164,29 +164,34 @@ impl Upstream {
 /// The value of `primary_conninfo` (manual, "Replication"), without a password. `application_name` is the node's name, which the synchronous rule matches.
 /// The database is for copies of the primary's logical slots (17).
 pub fn primary_conninfo(node: &NodeName, upstream: &Upstream, passfile: &str) -> String {
-    let (login, name) = (login_with_passfile(upstream, passfile), conninfo_value(node.as_str()));
+    let (login, name) = (conninfo_with_passfile(upstream, passfile), conninfo_value(node.as_str()));
     format!("{login} dbname={} application_name={name} {CONNINFO_OPTIONS}", sql::DATABASE)
 }
 
 /// The connection string of a subscription (manual, CREATE SUBSCRIPTION). Its `application_name` is the subscription's name by default.
 pub fn subscription_conninfo(publisher: &Upstream, passfile: &str) -> String {
-    format!("{} dbname={} {CONNINFO_OPTIONS}", login_with_passfile(publisher, passfile), sql::DATABASE)
+    format!("{} dbname={} {CONNINFO_OPTIONS}", conninfo_with_passfile(publisher, passfile), sql::DATABASE)
 }
 
 /// The server's address and the replication role, for use within a quoted value in postgresql.conf.
 pub fn escaped_conninfo(upstream: &Upstream, passfile: &str) -> String {
-    let quoted = conf_value(&login_with_passfile(upstream, passfile));
+    let quoted = quote_conf_value(&conninfo_with_passfile(upstream, passfile));
     quoted[1..quoted.len() - 1].to_owned()
 }
 
-fn login_with_passfile(upstream: &Upstream, passfile: &str) -> String {
-    format!("{} passfile={}", upstream.login(), conninfo_value(passfile))
+fn conninfo_with_passfile(upstream: &Upstream, passfile: &str) -> String {
+    format!("{} passfile={}", upstream.login_conninfo(), conninfo_value(passfile))
 }
 
 /// The files of a node that starts as primary: its name, the lab's settings, and the passfile that it needs as soon as it becomes a standby. `own`
 /// are settings of this server alone. The last one of a name wins.
-pub fn primary_files(node: &NodeName, passwords: &Passwords, lab: &[Setting], own: &[Setting]) -> Vec<NodeFile> {
-    vec![overrides_file(lab), auto_conf(node, &lines(own)), passfile(&passwords.replication)]
+pub fn primary_files(
+    node: &NodeName,
+    passwords: &Passwords,
+    lab_settings: &[Setting],
+    node_settings: &[Setting],
+) -> Vec<NodeFile> {
+    vec![overrides_file(lab_settings), auto_conf(node, &setting_lines(node_settings)), passfile(&passwords.replication)]
 }
 
 /// The files of a standby: those of [`primary_files`], `standby.signal`, and its upstream. `passfile_path` is where the server sees [`PASSFILE`].
@@ -198,32 +203,38 @@ pub fn standby_files(
     lab: &[Setting],
     own: &[Setting],
 ) -> Vec<NodeFile> {
-    let conninfo = line("primary_conninfo", &primary_conninfo(node, upstream, passfile_path));
-    let slot = upstream.slot.as_ref().map_or(String::new(), |slot| line("primary_slot_name", slot));
-    let auto_conf = auto_conf(node, &[conninfo, slot, lines(own)].concat());
-    vec![overrides_file(lab), auto_conf, passfile(&passwords.replication), data("standby.signal", "")]
+    let conninfo = setting_line("primary_conninfo", &primary_conninfo(node, upstream, passfile_path));
+    let slot = upstream.slot.as_ref().map_or(String::new(), |slot| setting_line("primary_slot_name", slot));
+    let auto_conf = auto_conf(node, &[conninfo, slot, setting_lines(own)].concat());
+    vec![overrides_file(lab), auto_conf, passfile(&passwords.replication), data_dir_file("standby.signal", "")]
 }
 
 /// The files of a server that is started only to be read: a standby without an upstream, for the lab's own connections. Whatever its history, it
 /// never becomes a primary. It stays on its own timeline: after it began to follow another one, it may have that one's history file, and would
 /// refuse to start ("requested timeline ... is not a child", facts).
-pub fn isolated_files(node: &NodeName, lab: &[Setting], own: &[Setting]) -> Vec<NodeFile> {
-    let auto_conf = auto_conf(node, &(lines(own) + &line("recovery_target_timeline", "current")));
-    vec![data("standby.signal", ""), overrides_file(lab), auto_conf, data("pg_hba.conf", HBA_ISOLATED)]
+pub fn isolated_standby_files(node: &NodeName, lab_settings: &[Setting], node_settings: &[Setting]) -> Vec<NodeFile> {
+    let auto_conf =
+        auto_conf(node, &(setting_lines(node_settings) + &setting_line("recovery_target_timeline", "current")));
+    vec![
+        data_dir_file("standby.signal", ""),
+        overrides_file(lab_settings),
+        auto_conf,
+        data_dir_file("pg_hba.conf", HBA_ISOLATED),
+    ]
 }
 
 /// `pg_hba.conf` as on every server of the lab.
 pub fn hba_file() -> NodeFile {
-    data("pg_hba.conf", HBA)
+    data_dir_file("pg_hba.conf", HBA)
 }
 
-/// A server's own settings, kept in its private directory while its data directory may not have them. [`own_settings`] reads it.
-pub fn saved_settings_file(own: &[Setting]) -> NodeFile {
-    private("settings", lines(own))
+/// A server's own settings, kept in its private directory while its data directory may not have them. [`parse_own_settings`] reads it.
+pub fn saved_settings_file(node_settings: &[Setting]) -> NodeFile {
+    private_dir_file("settings", setting_lines(node_settings))
 }
 
 /// The server's own settings in the text of a `postgresql.auto.conf`: all but its name and its upstream.
-pub fn own_settings(auto_conf: &str) -> Vec<Setting> {
+pub fn parse_own_settings(auto_conf: &str) -> Vec<Setting> {
     let setting = |line: &str| {
         let (name, value) = line.split_once('=').filter(|_| !line.trim_start().starts_with('#'))?;
         let value = value.trim();
@@ -231,7 +242,7 @@ pub fn own_settings(auto_conf: &str) -> Vec<Setting> {
         let value = inside.replace("''", "'").replace("\\\\", "\\");
         Setting::new(name.trim(), &value).ok()
     };
-    // The last is what [`isolated_files`] adds for a while: left behind, it would keep a standby from ever following a promotion.
+    // The last is what [`isolated_standby_files`] adds for a while: left behind, it would keep a standby from ever following a promotion.
     let ours = [
         "cluster_name",
         "primary_conninfo",
@@ -243,7 +254,7 @@ pub fn own_settings(auto_conf: &str) -> Vec<Setting> {
 }
 
 /// A server's own settings, where numbers that a standby may not have lower than its primary are at least as high as in `needed`.
-pub fn at_least(mut own: Vec<Setting>, needed: &[Setting]) -> Vec<Setting> {
+pub fn raise_limits_to(mut own: Vec<Setting>, needed: &[Setting]) -> Vec<Setting> {
     let number = |s: &Setting| s.value.parse::<u64>().unwrap_or(0);
     let is_unmet = |need: &&Setting| !own.iter().any(|s| s.name == need.name && number(s) >= number(need));
     let more: Vec<Setting> = needed.iter().filter(is_unmet).cloned().collect();
@@ -252,18 +263,18 @@ pub fn at_least(mut own: Vec<Setting>, needed: &[Setting]) -> Vec<Setting> {
 }
 
 /// `postgresql.auto.conf` with these settings added: the last one of a name wins.
-pub fn raised_file(auto_conf: &str, settings: &[Setting]) -> NodeFile {
-    data(AUTO_CONF, auto_conf.to_owned() + &lines(settings))
+pub fn auto_conf_with_settings(auto_conf: &str, settings: &[Setting]) -> NodeFile {
+    data_dir_file(AUTO_CONF, auto_conf.to_owned() + &setting_lines(settings))
 }
 
 /// Prints the control file of a server that is down.
 pub fn control_data_job() -> NodeJob {
     let env = vec![("LC_ALL".to_owned(), "C".to_owned())];
-    NodeJob { env, ..job("pg_controldata", &["-D", "{data}"], Duration::from_secs(20)) }
+    NodeJob { env, ..node_job("pg_controldata", &["-D", "{data}"], Duration::from_secs(20)) }
 }
 
 /// What [`control_data_job`] printed: whether the server was shut down, and where its last checkpoint record is.
-pub fn read_control_data(text: &str) -> Option<(bool, Lsn)> {
+pub fn parse_shutdown_and_checkpoint(text: &str) -> Option<(bool, Lsn)> {
     let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name).map(str::trim));
     let down = field("Database cluster state:")?.starts_with("shut down");
     Some((down, field("Latest checkpoint location:")?.parse().ok()?))
@@ -271,29 +282,29 @@ pub fn read_control_data(text: &str) -> Option<(bool, Lsn)> {
 
 /// The whole `postgresql.auto.conf`. Base backups and rewinds bring the source's: write it again afterwards (facts "Rejoining the old primary").
 fn auto_conf(node: &NodeName, lines: &str) -> NodeFile {
-    let name = line("cluster_name", node.as_str());
-    data(AUTO_CONF, format!("# Laid down by replab; ALTER SYSTEM writes here too.\n{name}{lines}"))
+    let name = setting_line("cluster_name", node.as_str());
+    data_dir_file(AUTO_CONF, format!("# Laid down by replab; ALTER SYSTEM writes here too.\n{name}{lines}"))
 }
 
 /// The passfile (manual, "The Password File"): the replication role's password, for any host.
-pub fn passfile(replication: &Secret) -> NodeFile {
-    private(PASSFILE, passfile_line(sql::REPL_ROLE, replication))
+pub fn passfile(replication_password: &Secret) -> NodeFile {
+    private_dir_file(PASSFILE, passfile_line(sql::REPL_ROLE, replication_password))
 }
 
 /// The text of a passfile for external applications: they have the rights of a lesson.
-pub fn application_passfile(lesson: &Secret) -> String {
-    passfile_line(sql::LESSON_ROLE, lesson)
+pub fn application_passfile(lesson_password: &Secret) -> String {
+    passfile_line(sql::LESSON_ROLE, lesson_password)
 }
 
 fn passfile_line(role: &str, password: &Secret) -> String {
     format!("*:*:*:{role}:{}\n", passfile_field(password.reveal()))
 }
 
-fn data(name: &str, text: impl Into<String>) -> NodeFile {
+fn data_dir_file(name: &str, text: impl Into<String>) -> NodeFile {
     NodeFile { path: NodePath::Data(name.to_owned()), text: text.into() }
 }
 
-fn private(name: &str, text: String) -> NodeFile {
+fn private_dir_file(name: &str, text: String) -> NodeFile {
     NodeFile { path: NodePath::Private(name.to_owned()), text }
 }
 
@@ -301,7 +312,7 @@ fn private(name: &str, text: String) -> NodeFile {
 /// must exist. The node's files are to be written afterwards.
 pub fn base_backup_job(upstream: &Upstream) -> NodeJob {
     // `pg_basebackup` ignores the name of the database.
-    let server = format!("--dbname={} dbname=replication {CONNINFO_OPTIONS}", upstream.login());
+    let server = format!("--dbname={} dbname=replication {CONNINFO_OPTIONS}", upstream.login_conninfo());
     let args =
         ["-D", "{data}", "--checkpoint=fast", "--wal-method=stream", "--no-sync", "--no-manifest", "-w", &server];
     let mut job = copy_job("pg_basebackup", &args);
@@ -313,42 +324,48 @@ pub fn base_backup_job(upstream: &Upstream) -> NodeJob {
 /// cleanly stopped, and the source needs a CHECKPOINT: on PostgreSQL 15 `pg_rewind` says "no rewind required" until the source's first checkpoint
 /// after its promotion (facts).
 pub fn rewind_job(source: &Upstream) -> NodeJob {
-    let server = format!("--source-server={} dbname=postgres {CONNINFO_OPTIONS}", source.login());
+    let server = format!("--source-server={} dbname=postgres {CONNINFO_OPTIONS}", source.login_conninfo());
     copy_job("pg_rewind", &["--target-pgdata={data}", &server, "--no-sync", "--progress"])
 }
 
 /// A program that copies from another server. `PGPASSFILE` has the password.
 fn copy_job(program: &str, args: &[&str]) -> NodeJob {
     let env = vec![("PGPASSFILE".to_owned(), format!("{{private}}/{PASSFILE}"))];
-    NodeJob { env, silent: true, ..job(program, args, Duration::from_mins(5)) }
+    NodeJob { env, silent: true, ..node_job(program, args, Duration::from_mins(5)) }
 }
 
-fn job(program: &str, args: &[&str], limit: Duration) -> NodeJob {
+fn node_job(program: &str, args: &[&str], timeout: Duration) -> NodeJob {
     NodeJob {
         program: program.to_owned(),
         args: args.iter().map(ToString::to_string).collect(),
-        limit,
+        limit: timeout,
         ..NodeJob::default()
     }
 }
 
-/// Creates a cluster with a system identifier of its own (`add x fresh`). It needs [`superuser_file`] before and [`fresh_files`] after.
+/// Creates a cluster with a system identifier of its own (`add x fresh`). It needs [`superuser_password_file`] before and [`files_after_initdb`] after.
 pub fn initdb_job(key: &TemplateKey) -> NodeJob {
     let (user, file) = (format!("--username={}", sql::CONTROL_ROLE), format!("--pwfile={{private}}/{SUPERUSER_FILE}"));
-    let mut initdb = job("initdb", &["-D", "{data}", &user, &file, "--auth=scram-sha-256"], Duration::from_mins(1));
-    initdb.args.extend(template(key, 0).initdb);
+    let mut initdb =
+        node_job("initdb", &["-D", "{data}", &user, &file, "--auth=scram-sha-256"], Duration::from_mins(1));
+    initdb.args.extend(template_spec(key, 0).initdb);
     NodeJob { silent: true, ..initdb }
 }
 
 /// The password that [`initdb_job`] gives its superuser.
-pub fn superuser_file(passwords: &Passwords) -> NodeFile {
-    private(SUPERUSER_FILE, format!("{}\n", passwords.control.reveal()))
+pub fn superuser_password_file(passwords: &Passwords) -> NodeFile {
+    private_dir_file(SUPERUSER_FILE, format!("{}\n", passwords.control.reveal()))
 }
 
 /// The files of a server that [`initdb_job`] created. It has no role but the control role, and no lab tables.
-pub fn fresh_files(node: &NodeName, passwords: &Passwords, lab: &[Setting], own: &[Setting]) -> Vec<NodeFile> {
-    let mut files = primary_files(node, passwords, lab, own);
-    files.extend([data("postgresql.conf", CONF), hba_file()]);
+pub fn files_after_initdb(
+    node: &NodeName,
+    passwords: &Passwords,
+    lab_settings: &[Setting],
+    node_settings: &[Setting],
+) -> Vec<NodeFile> {
+    let mut files = primary_files(node, passwords, lab_settings, node_settings);
+    files.extend([data_dir_file("postgresql.conf", CONF), hba_file()]);
     files
 }
 
@@ -388,7 +405,7 @@ mod tests {
         let text = "# comment = 'x'\ncluster_name = 'p'\nprimary_conninfo = 'host=a'\nwork_mem = '8MB'\n\
                     archive_command = 'it''s a\\\\b'\nsynchronous_standby_names = ''\n\
                     sync_replication_slots = 'on'\n";
-        let own = own_settings(text);
+        let own = parse_own_settings(text);
         let pairs: Vec<_> = own.iter().map(|s| (s.name(), s.value())).collect();
         let kept = [
             ("work_mem", "8MB"),
@@ -398,12 +415,12 @@ mod tests {
         ];
         assert_eq!(pairs, kept);
         let node: NodeName = "p".parse().unwrap();
-        let files = isolated_files(&node, &[], &own);
+        let files = isolated_standby_files(&node, &[], &own);
         let auto = file(&files, "postgresql.auto.conf");
         assert!(!auto.contains("primary_conninfo") && auto.contains(r"'it''s a\\b'"), "{auto}");
         assert!(auto.contains("recovery_target_timeline = 'current'"), "{auto}");
-        assert_eq!(own_settings(auto), own, "temporary settings are not kept");
-        assert_eq!(own_settings(&saved_settings_file(&own).text), own);
+        assert_eq!(parse_own_settings(auto), own, "temporary settings are not kept");
+        assert_eq!(parse_own_settings(&saved_settings_file(&own).text), own);
         assert!(!file(&files, "pg_hba.conf").contains("replication"));
     }
 
@@ -418,8 +435,8 @@ mod tests {
             ("max_connections", "300"),
             ("max_worker_processes", "60"),
         ]);
-        assert_eq!(at_least(own, &needed), raised);
-        assert_eq!(raised_file("a = '1'\n", &needed[..1]).text, "a = '1'\nmax_connections = '300'\n");
+        assert_eq!(raise_limits_to(own, &needed), raised);
+        assert_eq!(auto_conf_with_settings("a = '1'\n", &needed[..1]).text, "a = '1'\nmax_connections = '300'\n");
         // The last one is PostgreSQL's default.
         for (name, value) in &crate::model::nodes::limits::INITIAL_LIMITS[..3] {
             assert!(CONF.contains(&format!("\n{name} = {value}\n")), "{name}");
@@ -429,8 +446,8 @@ mod tests {
     #[test]
     fn the_control_file_is_read() {
         let text = "Database cluster state:               shut down\nLatest checkpoint location:           0/3000028\n";
-        assert_eq!(read_control_data(text), Some((true, Lsn(0x300_0028))));
-        assert_eq!(read_control_data("could not open"), None);
+        assert_eq!(parse_shutdown_and_checkpoint(text), Some((true, Lsn(0x300_0028))));
+        assert_eq!(parse_shutdown_and_checkpoint("could not open"), None);
     }
 
     #[test]
@@ -455,9 +472,9 @@ mod tests {
     #[test]
     fn the_template_has_no_password_in_clear_text() {
         let key = TemplateKey::random().unwrap();
-        let template = template(&key, 0);
+        let template = template_spec(&key, 0);
         assert!(template.sql.contains("SCRAM-SHA-256$1:"));
         assert!(!format!("{template:?}").contains(key.secret.reveal()));
-        assert_eq!(super::template(&key, 0), template, "the cache key must stay the same");
+        assert_eq!(super::template_spec(&key, 0), template, "the cache key must stay the same");
     }
 }

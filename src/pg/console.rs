@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use postgres_protocol::message::frontend;
 
-use super::classify::{Frame, read_fields};
+use super::classify::{Frame, parse_error_fields};
 use super::control::{Control, ControlError, ServerError};
 use super::secret::Secret;
 use super::sql::{self, rows::TextRows};
 use super::wire::{Login, Wire, WireError, row_values};
+use crate::model::escape_control_chars;
 use crate::model::nodes::sql_result::SessionState;
-use crate::model::safe_text;
 
 /// How much of an answer is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,14 +96,14 @@ pub enum Privileges<'a> {
 
 impl Control {
     /// Runs one or several statements in database `lab` with these rights.
-    pub async fn run_text(
+    pub async fn run_sql_text(
         &self,
         rights: Privileges<'_>,
         text: &str,
         limits: QueryLimits,
     ) -> Result<QueryResponse, ControlError> {
         let started = Instant::now();
-        match tokio::time::timeout(limits.time, self.console(rights, limits.time)).await {
+        match tokio::time::timeout(limits.time, self.open_console(rights, limits.time)).await {
             Ok(console) => {
                 let time = limits.time.saturating_sub(started.elapsed());
                 console?.run(text, QueryLimits { time, ..limits }).await
@@ -113,8 +113,12 @@ impl Control {
     }
 
     /// Opens a session in database `lab`. The server ends every statement that runs longer than `statement`.
-    pub async fn console(&self, rights: Privileges<'_>, statement: Duration) -> Result<Console, ControlError> {
-        let wire = self.log_in(rights, &statement.as_millis().to_string()).await;
+    pub async fn open_console(
+        &self,
+        rights: Privileges<'_>,
+        statement_timeout: Duration,
+    ) -> Result<Console, ControlError> {
+        let wire = self.log_in(rights, &statement_timeout.as_millis().to_string()).await;
         Ok(Console { wire: wire.map_err(|error| ControlError::from(error).while_connecting(self.address()))? })
     }
 
@@ -162,20 +166,20 @@ impl Console {
     }
 
     /// Waits, while nothing runs, for the session to end. Returns the server's last message, if any. Cancel-safe.
-    pub async fn ended(&mut self) -> Option<String> {
-        match self.wire.ended().await {
+    pub async fn wait_for_session_end(&mut self) -> Option<String> {
+        match self.wire.wait_for_disconnect().await {
             WireError::Lost(_) => None,
             error => Some(ControlError::from(error).to_string()),
         }
     }
 
     async fn query(&mut self, text: &str, limits: QueryLimits, answer: &mut QueryResponse) -> Result<(), ControlError> {
-        let shape = |error: std::io::Error| ControlError::Malformed(safe_text(&error.to_string()));
+        let shape = |error: std::io::Error| ControlError::Malformed(escape_control_chars(&error.to_string()));
         let mut out = BytesMut::new();
         frontend::query(text, &mut out).map_err(shape)?;
         self.wire.send(&out).await?;
         loop {
-            let frame = self.wire.next().await?;
+            let frame = self.wire.next_frame().await?;
             match frame.tag {
                 b'Z' => {
                     answer.session_state = match frame.body.first() {
@@ -209,41 +213,45 @@ impl From<WireError> for ControlError {
 
 fn add_message(frame: Frame<'_>, limits: QueryLimits, answer: &mut QueryResponse) {
     match frame.tag {
-        b'T' => answer.messages.push(ServerMessage::Rows { columns: columns(frame.body), rows: Vec::new(), more: 0 }),
+        b'T' => answer.messages.push(ServerMessage::Rows {
+            columns: parse_column_names(frame.body),
+            rows: Vec::new(),
+            more: 0,
+        }),
         b'D' => match answer.messages.last_mut() {
             Some(ServerMessage::Rows { rows, .. }) if rows.len() < limits.rows => {
-                rows.push(values(frame.body, limits.value))
+                rows.push(parse_row_values(frame.body, limits.value));
             }
             Some(ServerMessage::Rows { more, .. }) => *more += 1,
             _ => {}
         },
-        b'C' => answer.messages.push(ServerMessage::Tag(text_of(frame.body, limits.value))),
-        b'N' => answer.messages.push(ServerMessage::Notice(read_fields(frame.body))),
-        b'E' => answer.messages.push(ServerMessage::Error(read_fields(frame.body))),
+        b'C' => answer.messages.push(ServerMessage::Tag(truncated_safe_text(frame.body, limits.value))),
+        b'N' => answer.messages.push(ServerMessage::Notice(parse_error_fields(frame.body))),
+        b'E' => answer.messages.push(ServerMessage::Error(parse_error_fields(frame.body))),
         _ => {}
     }
 }
 
 /// The names in a `RowDescription`: a count, then for each a name ending in 0 and 18 bytes.
-fn columns(body: &[u8]) -> Vec<String> {
+fn parse_column_names(body: &[u8]) -> Vec<String> {
     let mut rest = body.get(2..).unwrap_or_default();
     let mut names = Vec::new();
     while let Some(end) = rest.iter().position(|byte| *byte == 0) {
-        names.push(text_of(&rest[..end], 200));
+        names.push(truncated_safe_text(&rest[..end], 200));
         rest = rest.get(end + 19..).unwrap_or_default();
     }
     names
 }
 
-fn values(body: &[u8], limit: usize) -> Vec<Option<String>> {
-    row_values(body).map(|value| Some(text_of(value?, limit))).collect()
+fn parse_row_values(body: &[u8], max_chars: usize) -> Vec<Option<String>> {
+    row_values(body).map(|value| Some(truncated_safe_text(value?, max_chars))).collect()
 }
 
-fn text_of(bytes: &[u8], limit: usize) -> String {
+fn truncated_safe_text(bytes: &[u8], max_chars: usize) -> String {
     let text = String::from_utf8_lossy(bytes.strip_suffix(&[0]).unwrap_or(bytes));
-    match text.char_indices().nth(limit) {
-        Some((at, _)) => safe_text(&text[..at]) + "…",
-        None => safe_text(&text),
+    match text.char_indices().nth(max_chars) {
+        Some((at, _)) => escape_control_chars(&text[..at]) + "…",
+        None => escape_control_chars(&text),
     }
 }
 
@@ -254,10 +262,10 @@ mod tests {
     #[test]
     fn rows_are_parsed_and_truncated() {
         let description = [&[0, 2][..], b"a\0", &[0; 18], b"b\x1b\0", &[0; 18]].concat();
-        assert_eq!(columns(&description), ["a", "b\\u{1b}"]);
+        assert_eq!(parse_column_names(&description), ["a", "b\\u{1b}"]);
         let row = [&[0, 2][..], &[0xff; 4], &[0, 0, 0, 5], b"hello"].concat();
-        assert_eq!(values(&row, 3), [None, Some("hel…".to_owned())]);
-        assert_eq!(values(&row, 5), [None, Some("hello".to_owned())]);
-        assert_eq!(values(&[0, 1, 0, 0, 0, 99, b'x'], 5), [Some("x".to_owned())], "incorrect length field");
+        assert_eq!(parse_row_values(&row, 3), [None, Some("hel…".to_owned())]);
+        assert_eq!(parse_row_values(&row, 5), [None, Some("hello".to_owned())]);
+        assert_eq!(parse_row_values(&[0, 1, 0, 0, 0, 99, b'x'], 5), [Some("x".to_owned())], "incorrect length field");
     }
 }

@@ -23,7 +23,7 @@ pub use error::{ControlError, ServerError};
 use session::ControlSession;
 
 use super::secret::Secret;
-use crate::model::locked;
+use crate::model::lock_ignoring_poison;
 
 /// How long a call may take.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -85,32 +85,34 @@ impl Control {
 
     /// Sets a new address (a container's port changes when it restarts) and drops the connection.
     pub async fn set_address(&self, address: SocketAddr) {
-        self.access().address = address;
-        self.reset().await;
+        self.lock_connect_params().address = address;
+        self.reset_connection().await;
     }
 
     pub fn address(&self) -> SocketAddr {
-        self.access().address
+        self.lock_connect_params().address
     }
 
     pub(super) fn passwords(&self) -> Vec<Secret> {
-        self.access().passwords.clone()
+        self.lock_connect_params().passwords.clone()
     }
 
     /// Drops the connection and forgets the backoff: the next call connects at once.
-    pub async fn reset(&self) {
+    pub async fn reset_connection(&self) {
         *self.shared.state.lock().await = ConnectionState::default();
     }
 
     /// Returns as soon as the server answers, or fails with the last reason after `limit`. Tries every 10 ms, as nothing can wake a client before
     /// the server listens. A server without a free connection slot answers, too.
-    pub async fn wait_until_ready(&self, limit: Duration) -> Result<(), ControlError> {
-        let (started, end) = (Instant::now(), Instant::now() + limit);
+    pub async fn wait_until_ready(&self, timeout: Duration) -> Result<(), ControlError> {
+        let (started, end) = (Instant::now(), Instant::now() + timeout);
         loop {
-            self.reset().await;
+            self.reset_connection().await;
             match self.session().await {
                 Ok(_) => return Ok(()),
-                Err(error) if error.is_full() && started.elapsed() >= SERVER_FULL_GRACE => return Ok(()),
+                Err(error) if error.is_too_many_connections() && started.elapsed() >= SERVER_FULL_GRACE => {
+                    return Ok(());
+                }
                 Err(error) if Instant::now() >= end || error.is_permanent() => return Err(error),
                 Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
             }
@@ -161,13 +163,13 @@ impl Control {
 
     /// Puts a password that works first, so that the server's log doesn't fill with refused log-ins.
     fn prefer_password(&self, password: &Secret) {
-        let passwords = &mut self.access().passwords;
+        let passwords = &mut self.lock_connect_params().passwords;
         passwords.retain(|other| other != password);
         passwords.insert(0, password.clone());
     }
 
     /// Runs `work` on the shared session within the deadline. After a missed deadline or a broken connection the session is discarded.
-    async fn call<T>(
+    async fn with_shared_session<T>(
         &self,
         work: impl AsyncFnOnce(&ControlSession) -> Result<T, ControlError>,
     ) -> Result<T, ControlError> {
@@ -176,13 +178,13 @@ impl Control {
         if let Err(error) = &result
             && !error.keeps_connection_usable()
         {
-            self.discard(&session).await;
+            self.discard_session(&session).await;
         }
         result
     }
 
     /// Runs long `work` on a session of its own.
-    async fn call_dedicated<T>(
+    async fn with_dedicated_session<T>(
         &self,
         limit: Duration,
         work: impl AsyncFnOnce(&ControlSession) -> Result<T, ControlError>,
@@ -191,7 +193,7 @@ impl Control {
         with_timeout(limit, work(&session)).await
     }
 
-    async fn discard(&self, session: &Arc<ControlSession>) {
+    async fn discard_session(&self, session: &Arc<ControlSession>) {
         session.close();
         let mut state = self.shared.state.lock().await;
         if state.session.as_ref().is_some_and(|current| Arc::ptr_eq(current, session)) {
@@ -199,8 +201,8 @@ impl Control {
         }
     }
 
-    fn access(&self) -> MutexGuard<'_, ConnectParams> {
-        locked(&self.shared.access)
+    fn lock_connect_params(&self) -> MutexGuard<'_, ConnectParams> {
+        lock_ignoring_poison(&self.shared.access)
     }
 }
 

@@ -63,12 +63,12 @@ fn hash(value: impl Hash) -> u64 {
 }
 
 /// A string that ends with a zero, and what follows it.
-fn string(bytes: &[u8]) -> (&[u8], &[u8]) {
+fn split_c_string(bytes: &[u8]) -> (&[u8], &[u8]) {
     bytes.iter().position(|byte| *byte == 0).map_or((bytes, &[]), |end| (&bytes[..end], &bytes[end + 1..]))
 }
 
 /// SQL without its comments and strings.
-fn code(mut text: &str) -> String {
+fn strip_comments_and_strings(mut text: &str) -> String {
     let mut code = String::new();
     while let Some(first) = text.chars().next() {
         let left_out = [("'", "'"), ("--", "\n"), ("/*", "*/")].into_iter().find(|(open, _)| text.starts_with(open));
@@ -82,8 +82,8 @@ fn code(mut text: &str) -> String {
 }
 
 impl StatementInfo {
-    fn of(text: &[u8], functions: &[String]) -> Self {
-        let code = code(&String::from_utf8_lossy(text));
+    fn from_sql(text: &[u8], functions: &[String]) -> Self {
+        let code = strip_comments_and_strings(&String::from_utf8_lossy(text));
         let words = code.split(|c: char| !c.is_alphanumeric() && c != '_');
         let words: Vec<&str> = words.filter(|word| word.starts_with(|c: char| !c.is_numeric())).collect();
         let first = words.first().copied().unwrap_or_default();
@@ -123,19 +123,22 @@ impl ProtocolTracker {
         if !self.has_started && self.up.framer.is_at_boundary() && bytes.first() == Some(&HANDSHAKE) {
             self.was_denied = true;
         }
-        while let Some((kind, body)) = self.up.next(&mut bytes, self.has_started) {
-            let (name, rest) = string(&body);
+        while let Some((kind, body)) = self.up.next_message(&mut bytes, self.has_started) {
+            let (name, rest) = split_c_string(&body);
             match kind {
                 _ if !self.has_started => {
                     self.wants_encryption = ENCRYPTION.iter().any(|code| body.starts_with(code));
                     self.has_started = !self.wants_encryption;
                 }
-                b'Q' => self.pending.push_back(PendingQuery::Query(StatementInfo::of(name, &self.functions))),
-                b'P' => drop(self.prepared.insert(name.to_vec(), StatementInfo::of(string(rest).0, &self.functions))),
+                b'Q' => self.pending.push_back(PendingQuery::Query(StatementInfo::from_sql(name, &self.functions))),
+                b'P' => drop(
+                    self.prepared
+                        .insert(name.to_vec(), StatementInfo::from_sql(split_c_string(rest).0, &self.functions)),
+                ),
                 b'B' => {
-                    let (prepared, parameters) = string(rest);
+                    let (prepared, parameters) = split_c_string(rest);
                     let statement = self.prepared.get(prepared).copied().unwrap_or_default();
-                    let hash = hash((statement.hash, values(parameters)));
+                    let hash = hash((statement.hash, bind_parameter_bytes(parameters)));
                     self.portals.insert(name.to_vec(), StatementInfo { hash, ..statement });
                 }
                 b'E' => self.pending.push_back(PendingQuery::Execute(self.portals.remove(name).unwrap_or_default())),
@@ -156,22 +159,24 @@ impl ProtocolTracker {
             // The lab's servers answer with one letter, N.
             (self.was_denied, bytes) = (true, bytes.strip_prefix(b"N").unwrap_or(bytes));
         }
-        while let Some((kind, body)) = self.down.next(&mut bytes, true) {
+        while let Some((kind, body)) = self.down.next_message(&mut bytes, true) {
             match kind {
-                b'C' | b'I' | b's' => events.extend(self.completed(&String::from_utf8_lossy(string(&body).0))),
+                b'C' | b'I' | b's' => {
+                    events.extend(self.on_command_complete(&String::from_utf8_lossy(split_c_string(&body).0)));
+                }
                 b'E' => {
                     let state = body.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(b"C"));
                     events.push(WireEvent::Error(String::from_utf8_lossy(state.unwrap_or_default()).into_owned()));
                     self.is_rolled_back = true;
                 }
-                b'Z' => self.ready(body.first().copied(), &mut events),
+                b'Z' => self.on_ready_for_query(body.first().copied(), &mut events),
                 _ => {}
             }
         }
         events
     }
 
-    fn completed(&mut self, tag: &str) -> Option<WireEvent> {
+    fn on_command_complete(&mut self, tag: &str) -> Option<WireEvent> {
         let statement = self.pending.front().and_then(|request| request.statement()).unwrap_or_default();
         self.pending.pop_front_if(|request| matches!(request, PendingQuery::Execute(_)));
         let verb = tag.split(' ').next().unwrap_or_default().to_lowercase();
@@ -198,7 +203,7 @@ impl ProtocolTracker {
         writes
     }
 
-    fn ready(&mut self, status: Option<u8>, events: &mut Vec<WireEvent>) {
+    fn on_ready_for_query(&mut self, status: Option<u8>, events: &mut Vec<WireEvent>) {
         while matches!(self.pending.pop_front(), Some(PendingQuery::Execute(_))) {}
         self.in_transaction = status != Some(b'I');
         match status {
@@ -210,7 +215,7 @@ impl ProtocolTracker {
     }
 
     /// The connection has closed: reports the unanswered requests.
-    pub fn end(&mut self) -> Vec<WireEvent> {
+    pub fn on_connection_closed(&mut self) -> Vec<WireEvent> {
         let mut events = Vec::from_iter((self.was_denied && !self.has_started).then_some(WireEvent::NeedsEncryption));
         for request in std::mem::take(&mut self.pending) {
             let statement = request.statement().unwrap_or_default();
@@ -227,7 +232,7 @@ impl ProtocolTracker {
 }
 
 /// The parameters of a `Bind` without the formats around them: drivers ask for other formats of the result once a statement is prepared.
-fn values(bind: &[u8]) -> &[u8] {
+fn bind_parameter_bytes(bind: &[u8]) -> &[u8] {
     let count = |at: usize| Some(usize::from(u16::from_be_bytes(*bind.get(at..)?.first_chunk()?)));
     let found = || {
         let from = 2 + 2 * count(0)?;
@@ -246,13 +251,13 @@ struct MessageReader {
 
 impl MessageReader {
     /// The type and the start of the body of the next message that ends in `bytes`.
-    fn next(&mut self, bytes: &mut &[u8], has_type: bool) -> Option<(u8, Vec<u8>)> {
+    fn next_message(&mut self, bytes: &mut &[u8], has_type_byte: bool) -> Option<(u8, Vec<u8>)> {
         if self.current.is_none() {
-            let header = self.framer.header(bytes, !has_type)?;
+            let header = self.framer.consume_header(bytes, !has_type_byte)?;
             self.current = Some((header.kind, header.code.into_iter().flat_map(u32::to_be_bytes).collect()));
         }
         let (_, body) = self.current.as_mut()?;
-        let piece = self.framer.body(bytes);
+        let piece = self.framer.consume_body(bytes);
         body.extend(&piece[..piece.len().min(MAX_INSPECTED_BYTES - body.len())]);
         self.current.take_if(|_| !self.framer.is_in_body())
     }

@@ -46,12 +46,16 @@ pub const TECHNIQUES: [(Technique, &str, &str); 8] = [
 
 impl Driver {
     /// Connects and logs in; `level` is the session's `synchronous_commit`.
-    pub async fn connect(address: SocketAddr, password: &Secret, level: &str) -> Result<Self, ControlError> {
+    pub async fn connect(
+        address: SocketAddr,
+        password: &Secret,
+        synchronous_commit: &str,
+    ) -> Result<Self, ControlError> {
         let login = PgConnection::open(address, (sql::LESSON_ROLE, password), sql::DATABASE, "replab compare");
         let connected =
             tokio::time::timeout(LOGIN_TIMEOUT, login).await.map_err(|_| ControlError::Timeout(LOGIN_TIMEOUT))?;
         let driver = Self(connected.map_err(|why| ControlError::from_connect_error(address, why))?);
-        driver.run(&sql::set_synchronous_commit(level)).await?;
+        driver.run(&sql::set_synchronous_commit(synchronous_commit)).await?;
         Ok(driver)
     }
 
@@ -72,10 +76,10 @@ impl Driver {
     /// Writes or reads 100 rows with this method. Returns the statement that it prepared, if any: dropping it sends one more message.
     pub async fn run_technique(&self, technique: Technique) -> Result<Option<Statement>, ControlError> {
         match technique {
-            Technique::Single => self.execute_per_row(compare::insert).await?,
+            Technique::Single => self.execute_per_row(compare::insert_row).await?,
             Technique::Transaction => {
                 self.run("BEGIN").await?;
-                self.execute_per_row(compare::insert).await?;
+                self.execute_per_row(compare::insert_row).await?;
                 self.run("COMMIT").await?;
             }
             Technique::Prepared => {
@@ -101,7 +105,7 @@ impl Driver {
             }
             Technique::NPlusOne => {
                 self.run(compare::PARENTS).await?;
-                self.execute_per_row(compare::child).await?;
+                self.execute_per_row(compare::select_child_row).await?;
             }
             Technique::Join => self.run(compare::JOIN).await?,
         }
@@ -109,9 +113,9 @@ impl Driver {
     }
 
     /// One statement for each row, each after the answer to the one before.
-    async fn execute_per_row(&self, text: fn(i32) -> String) -> Result<(), ControlError> {
+    async fn execute_per_row(&self, sql_for_row: fn(i32) -> String) -> Result<(), ControlError> {
         for row in 0..compare::ROWS {
-            self.run(&text(row)).await?;
+            self.run(&sql_for_row(row)).await?;
         }
         Ok(())
     }

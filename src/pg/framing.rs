@@ -31,7 +31,7 @@ impl Framer {
     }
 
     /// Consumes what `bytes` has of the current message's body.
-    pub fn body<'a>(&mut self, bytes: &mut &'a [u8]) -> &'a [u8] {
+    pub fn consume_body<'a>(&mut self, bytes: &mut &'a [u8]) -> &'a [u8] {
         let (body, rest) = bytes.split_at(self.remaining_bytes.min(bytes.len()));
         self.remaining_bytes -= body.len();
         *bytes = rest;
@@ -39,7 +39,7 @@ impl Framer {
     }
 
     /// Consumes the next header. None if `bytes` ends before the header does; the next call continues it.
-    pub fn header(&mut self, bytes: &mut &[u8], is_startup: bool) -> Option<MessageHeader> {
+    pub fn consume_header(&mut self, bytes: &mut &[u8], is_startup: bool) -> Option<MessageHeader> {
         let size: usize = if is_startup { 8 } else { 5 };
         let (piece, rest) = bytes.split_at(size.saturating_sub(self.header_bytes).min(bytes.len()));
         self.header[self.header_bytes..][..piece.len()].copy_from_slice(piece);

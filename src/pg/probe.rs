@@ -9,7 +9,7 @@ use tokio_postgres::types::PgLsn;
 
 use crate::model::failover::detector::Probe;
 use crate::model::nodes::sample::Role;
-use crate::model::{Lsn, safe_text};
+use crate::model::{Lsn, escape_control_chars};
 use crate::pg::connect::{ConnectError, PgConnection};
 use crate::pg::secret::Secret;
 use crate::pg::sql;
@@ -40,9 +40,9 @@ impl ProbeConnection {
         let client = client.map_err(|why| match why {
             ConnectError::Refused(error) => error.into(),
             ConnectError::Unreachable(error) => match error.kind() {
-                ErrorKind::ConnectionRefused => ProbeError::Refused(safe_text(&error.to_string())),
+                ErrorKind::ConnectionRefused => ProbeError::Refused(escape_control_chars(&error.to_string())),
                 ErrorKind::ConnectionReset => ProbeError::Closed,
-                _ => ProbeError::Unavailable(safe_text(&error.to_string())),
+                _ => ProbeError::Unavailable(escape_control_chars(&error.to_string())),
             },
         })?;
         let statement = client.prepare(sql::PROBE).await?;
@@ -62,7 +62,7 @@ impl ProbeConnection {
     }
 
     /// Returns when the connection has ended.
-    pub async fn ended(&mut self) {
+    pub async fn wait_until_closed(&mut self) {
         // The task neither panics nor is aborted before this is dropped.
         drop((&mut self.client.task).await);
     }
@@ -76,8 +76,8 @@ impl ProbeConnection {
 impl From<tokio_postgres::Error> for ProbeError {
     fn from(error: tokio_postgres::Error) -> Self {
         match error.as_db_error() {
-            Some(db) if *db.code() == SqlState::TOO_MANY_CONNECTIONS => Self::Full(safe_text(db.message())),
-            Some(db) => Self::Unavailable(safe_text(db.message())),
+            Some(db) if *db.code() == SqlState::TOO_MANY_CONNECTIONS => Self::Full(escape_control_chars(db.message())),
+            Some(db) => Self::Unavailable(escape_control_chars(db.message())),
             None => Self::Closed,
         }
     }

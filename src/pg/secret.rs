@@ -11,7 +11,7 @@
 //!
 //! Chosen: a [`TemplateKey`], random for each cache directory (that is, each user of the machine), in one file of mode 0600 beside the templates. The
 //! template has only its SCRAM verifier, which can't be used to log in. The first control connection uses the key and at once sets this lab's
-//! passwords, again as verifiers ([`Passwords::statements`]): one round trip, and the WAL takes them to the standbys. Until then no other role has a
+//! passwords, again as verifiers ([`Passwords::set_passwords_sql`]): one round trip, and the WAL takes them to the standbys. Until then no other role has a
 //! password, so only the control connection works. A standby keeps the template's verifier until it has replayed the change: its control connection
 //! tries both passwords. Without the file there is a new key and so a new template.
 
@@ -60,7 +60,7 @@ impl Secret {
     ///
     /// It has one round of hashing. Thousands protect passwords that people chose, but 142 random bits can't be guessed, and 4,096 rounds cost each
     /// log-in of a server or of psql some 10 ms of CPU (measured, PostgreSQL 15).
-    pub fn verifier(&self) -> io::Result<String> {
+    pub fn scram_verifier(&self) -> io::Result<String> {
         let salt: [u8; 16] = random_bytes()?;
         let salted = hmac(self.0.as_bytes(), &[&salt[..], &1_u32.to_be_bytes()].concat());
         let stored = Sha256::digest(hmac(&salted, b"Client Key"));
@@ -107,13 +107,13 @@ impl Passwords {
     }
 
     /// The statements that set these passwords, as verifiers computed here: no password reaches a server's log or statistics.
-    pub fn statements(&self) -> io::Result<String> {
+    pub fn set_passwords_sql(&self) -> io::Result<String> {
         let roles = [
-            (sql::CONTROL_ROLE, self.control.verifier()?),
-            (sql::WRITER_ROLE, self.writer.verifier()?),
+            (sql::CONTROL_ROLE, self.control.scram_verifier()?),
+            (sql::WRITER_ROLE, self.writer.scram_verifier()?),
             // PostgreSQL's usual 4,096 rounds, for other programs: some drivers refuse fewer (pgjdbc before 42.7.4, Bun).
             (sql::LESSON_ROLE, scram_sha_256(self.lesson.0.as_bytes())),
-            (sql::REPL_ROLE, self.replication.verifier()?),
+            (sql::REPL_ROLE, self.replication.scram_verifier()?),
         ];
         Ok(roles.map(|(role, verifier)| sql::set_verifier(role, &verifier)).join("\n"))
     }
@@ -131,7 +131,7 @@ impl TemplateKey {
     /// A new key that isn't stored.
     pub fn random() -> io::Result<Self> {
         let secret = Secret::random()?;
-        let verifier = Secret(secret.verifier()?);
+        let verifier = Secret(secret.scram_verifier()?);
         Ok(Self { secret, verifier })
     }
 
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn statements_have_verifiers_only() {
         let passwords = Passwords::random().unwrap();
-        let text = passwords.statements().unwrap();
+        let text = passwords.set_passwords_sql().unwrap();
         assert_eq!((text.matches("SCRAM-SHA-256$1:").count(), text.matches("SCRAM-SHA-256$4096:").count()), (3, 1));
         for secret in [&passwords.control, &passwords.writer, &passwords.lesson, &passwords.replication] {
             assert!(!text.contains(secret.reveal()));

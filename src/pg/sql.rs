@@ -29,7 +29,7 @@ pub const CONTROL_NAME: &str = "replab control";
 /// The template's roles, database and tables, for psql in database `postgres`.
 ///
 /// `pg_rewind` needs the granted functions where it doesn't log in as superuser (manual, `pg_rewind`, Notes).
-pub(super) fn template(verifier: &str) -> String {
+pub(super) fn template_setup_script(verifier: &str) -> String {
     let verifier = literal(verifier);
     format!(
         "\
@@ -171,7 +171,7 @@ SELECT a.application_name FROM pg_stat_get_wal_senders() s JOIN pg_stat_get_acti
 WHERE s.state = 'streaming'";
 
 /// A row if this standby has been connecting to that port for more than a second. The wait event is spelled differently before 17.
-pub fn connecting_to(port: u16) -> String {
+pub fn is_stuck_connecting_to(port: u16) -> String {
     format!(
         "SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'walreceiver' \
          AND lower(wait_event) = 'libpqwalreceiverconnect' AND backend_start < clock_timestamp() - interval '1 second' \
@@ -214,8 +214,8 @@ SELECT s.subname::text, s.subenabled,
 FROM pg_subscription s WHERE s.subdbid = (SELECT oid FROM pg_database WHERE datname = current_database())
 ORDER BY 1";
 /// Creates a subscription's slot. A row if it was created. If `synced` (from 17 on), standbys may keep a copy for their promotion (manual, "Replication Slot Synchronization").
-pub fn create_logical_slot(name: &str, synced: bool) -> String {
-    let synced = if synced { ", failover => true" } else { "" };
+pub fn create_logical_slot(name: &str, sync_to_standbys: bool) -> String {
+    let synced = if sync_to_standbys { ", failover => true" } else { "" };
     let name = literal(name);
     format!(
         "SELECT slot_name::text FROM pg_create_logical_replication_slot({name}, 'pgoutput'{synced}) \
@@ -223,22 +223,22 @@ pub fn create_logical_slot(name: &str, synced: bool) -> String {
     )
 }
 /// Subscribes to another group's writes, from now on. The slot must exist: two groups that create slots by this statement would wait for each other.
-pub fn create_subscription(name: &str, conninfo: &str, origin: &str, synced: bool) -> String {
+pub fn create_subscription(name: &str, conninfo: &str, origin: &str, sync_to_standbys: bool) -> String {
     format!(
         "CREATE SUBSCRIPTION {} CONNECTION {} PUBLICATION replab WITH (create_slot = false, copy_data = false{}{})",
         ident(name),
         literal(conninfo),
         if origin == "any" { "" } else { ", origin = none" },
-        if synced { ", failover = true" } else { "" }
+        if sync_to_standbys { ", failover = true" } else { "" }
     )
 }
 /// Enables or disables a subscription.
-pub fn enable_subscription(name: &str, on: bool) -> String {
-    format!("ALTER SUBSCRIPTION {} {}", ident(name), if on { "ENABLE" } else { "DISABLE" })
+pub fn enable_subscription(name: &str, enabled: bool) -> String {
+    format!("ALTER SUBSCRIPTION {} {}", ident(name), if enabled { "ENABLE" } else { "DISABLE" })
 }
 /// Sets whether a change that can't be applied disables the subscription. Otherwise it is retried indefinitely (manual, CREATE SUBSCRIPTION).
-pub fn disable_on_error(name: &str, on: bool) -> String {
-    format!("ALTER SUBSCRIPTION {} SET (disable_on_error = {on})", ident(name))
+pub fn disable_on_error(name: &str, enabled: bool) -> String {
+    format!("ALTER SUBSCRIPTION {} SET (disable_on_error = {enabled})", ident(name))
 }
 /// Makes the primary log its running transactions (from 16 on), as it does every 15 seconds: from such a record on a standby keeps a copy of a slot.
 pub const LOG_STANDBY_SNAPSHOT: &str = "SELECT pg_log_standby_snapshot()";
@@ -260,45 +260,48 @@ pub fn drop_subscription(name: &str) -> String {
     )
 }
 /// Makes a subscription skip the transaction that ends at `end` (manual, logical replication, "Conflicts").
-pub fn skip_transaction(name: &str, end: Lsn) -> String {
-    format!("ALTER SUBSCRIPTION {} SKIP (lsn = '{end}')", ident(name))
+pub fn skip_transaction(subscription: &str, end: Lsn) -> String {
+    format!("ALTER SUBSCRIPTION {} SKIP (lsn = '{end}')", ident(subscription))
 }
 /// A row while the checkpointer would take up a new rule: it waits for work, or between two writes. Commits wait by the rule that it has read, and it
 /// reads none while it makes files durable (facts "Lag and detection"). A stopped checkpointer isn't noticed.
 pub const CHECKPOINTER_RESPONSIVE: &str = "SELECT backend_type::text FROM pg_stat_activity \
 WHERE backend_type = 'checkpointer' AND wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay')";
 /// A row if nothing is left to skip: PostgreSQL clears the request once it is done (manual, pg_subscription, `subskiplsn`).
-pub fn has_skipped(name: &str) -> String {
-    format!("SELECT subname::text FROM pg_subscription WHERE subname = {} AND subskiplsn = '0/0'", literal(name))
+pub fn is_skip_done(subscription: &str) -> String {
+    format!(
+        "SELECT subname::text FROM pg_subscription WHERE subname = {} AND subskiplsn = '0/0'",
+        literal(subscription)
+    )
 }
 /// A row if a subscription has got further than `lsn` in its publisher's WAL.
-pub fn has_passed(name: &str, lsn: Lsn) -> String {
+pub fn subscription_passed_lsn(name: &str, lsn: Lsn) -> String {
     format!("SELECT o.external_id FROM {PROGRESS} WHERE s.subname = {} AND o.remote_lsn > '{lsn}'", literal(name))
 }
 /// Terminates a subscription's worker. A row if there was one.
-pub fn terminate_worker(name: &str) -> String {
+pub fn terminate_worker(subscription: &str) -> String {
     format!(
         "SELECT pg_terminate_backend(pid) FROM pg_stat_subscription WHERE subname = {} AND pid IS NOT NULL",
-        literal(name)
+        literal(subscription)
     )
 }
 pub(super) fn has_subscription(name: &str) -> String {
     format!("SELECT subname::text FROM pg_subscription WHERE subname = {}", literal(name))
 }
 /// Makes a subscription receive its publisher's changes again from `to` on (manual, "Replication Progress Tracking"). It must be disabled.
-pub fn rewind_origin(name: &str, to: Lsn) -> String {
+pub fn rewind_origin(subscription: &str, to: Lsn) -> String {
     format!(
         "SELECT pg_replication_origin_advance(o.external_id, '{to}') FROM {PROGRESS} WHERE s.subname = {}",
-        literal(name)
+        literal(subscription)
     )
 }
 /// Subscriptions with their origins, which show their progress (manual, `pg_replication_origin_status`).
 const PROGRESS: &str = "pg_subscription s JOIN pg_replication_origin_status o ON o.external_id = 'pg_' || s.oid";
 /// Changes the connection string of a subscription.
-pub fn move_subscription(name: &str, conninfo: &str) -> String {
+pub fn set_subscription_conninfo(name: &str, conninfo: &str) -> String {
     format!("ALTER SUBSCRIPTION {} CONNECTION {}", ident(name), literal(conninfo))
 }
-pub(super) fn mark(lab: &str) -> String {
+pub(super) fn store_lab_identity(lab: &str) -> String {
     format!("WITH old AS (DELETE FROM replab.marker) INSERT INTO replab.marker (lab) VALUES ({})", literal(lab))
 }
 /// A transaction of a few bytes that changes no table (manual, "Replication Management Functions"). Its WAL makes every standby reply, and a reply releases waiting commits after
@@ -312,15 +315,15 @@ pub const PROMOTE: &str = "SELECT pg_promote(wait => false)";
 pub const REPLAY_PAUSE: &str = "SELECT pg_wal_replay_pause()";
 pub const REPLAY_RESUME: &str = "SELECT pg_wal_replay_resume()";
 /// A row if a setting takes effect only when the server starts.
-pub fn needs_restart(name: &str) -> String {
+pub fn needs_restart(setting: &str) -> String {
     format!(
         "SELECT name FROM pg_settings WHERE lower(name) = lower({}) AND context IN ('postmaster', 'internal')",
-        literal(name)
+        literal(setting)
     )
 }
 
 /// Those of these settings that ALTER SYSTEM has changed, as `name=value`.
-pub(super) fn altered(names: &[&str]) -> String {
+pub(super) fn select_altered_settings(names: &[&str]) -> String {
     format!(
         "SELECT name || '=' || setting FROM pg_settings \
          WHERE name = ANY ('{{{}}}') AND sourcefile LIKE '%/postgresql.auto.conf'",
@@ -347,7 +350,7 @@ pub fn drop_slot(name: &str) -> String {
     )
 }
 /// Terminates the connection that uses a slot, and waits up to a second for its end (manual, "Server Signaling Functions").
-pub fn free_slot(name: &str) -> String {
+pub fn terminate_slot_holder(name: &str) -> String {
     format!(
         "SELECT pg_terminate_backend(active_pid, 1000) FROM pg_replication_slots WHERE slot_name = {} AND active",
         literal(name)
@@ -385,7 +388,7 @@ FROM (SELECT client, seq, seq - row_number() OVER (PARTITION BY client ORDER BY 
       FROM replab.writes) numbered
 GROUP BY client, island ORDER BY 1, 2";
 /// The history file of a timeline: a line for each ancestor, with its number and where it was left (manual, "Timelines"). No row without it.
-pub(super) fn history(timeline: u32) -> String {
+pub(super) fn read_timeline_history(timeline: u32) -> String {
     format!(
         "SELECT line FROM regexp_split_to_table(pg_read_file('pg_wal/{timeline:08X}.history', 0, 1000000, true), E'\\n') line \
          WHERE line ~ '^[0-9]'"
@@ -406,7 +409,7 @@ pub(super) const STREAM: &str =
 /// The writers' statement.
 pub const INSERT: &str = "INSERT INTO replab.writes(client, seq, payload) VALUES ($1, $2, $3)";
 pub(super) const NEWEST: &str = "SELECT seq FROM replab.writes WHERE client = $1 ORDER BY seq DESC LIMIT 1";
-pub(super) fn newest_before(client: u32, seq: u64) -> String {
+pub(super) fn newest_seq_before(client: u32, seq: u64) -> String {
     format!(
         "SELECT CASE WHEN NOT pg_is_in_recovery() THEN \
          (SELECT coalesce(max(seq), 0) FROM replab.writes WHERE client = {client} AND seq < {seq}) END"

@@ -12,9 +12,9 @@ use postgres_protocol::message::frontend;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
+use crate::model::escape_control_chars;
 use crate::model::primaries::row_changes::WriteMix;
-use crate::model::safe_text;
-use crate::pg::classify::{Classifier, Frame, WriteOutcome, read_fields};
+use crate::pg::classify::{Classifier, Frame, WriteOutcome, parse_error_fields};
 use crate::pg::control::ServerError;
 use crate::pg::secret::Secret;
 use crate::pg::sql;
@@ -55,14 +55,14 @@ pub enum WireError {
 }
 
 impl WireError {
-    fn server(frame: Frame<'_>) -> Self {
-        Self::Server(Box::new(read_fields(frame.body)))
+    fn from_error_response(frame: Frame<'_>) -> Self {
+        Self::Server(Box::new(parse_error_fields(frame.body)))
     }
 }
 
 impl From<io::Error> for WireError {
     fn from(error: io::Error) -> Self {
-        Self::Lost(safe_text(&error.to_string()))
+        Self::Lost(escape_control_chars(&error.to_string()))
     }
 }
 
@@ -79,7 +79,7 @@ impl Inbox {
     }
 
     /// The length of the first message, with its type byte and length word; None while it is incomplete.
-    fn complete_len(&self) -> Result<Option<usize>, WireError> {
+    fn complete_message_len(&self) -> Result<Option<usize>, WireError> {
         let held = &self.bytes[self.from..self.to];
         let Some(word) = held.get(1..5) else { return Ok(None) };
         let length = 1 + word.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte));
@@ -89,8 +89,8 @@ impl Inbox {
         }
     }
 
-    fn take(&mut self) -> Result<Option<Frame<'_>>, WireError> {
-        let Some(length) = self.complete_len()? else { return Ok(None) };
+    fn take_frame(&mut self) -> Result<Option<Frame<'_>>, WireError> {
+        let Some(length) = self.complete_message_len()? else { return Ok(None) };
         let message = &self.bytes[self.from..self.from + length];
         self.from += length;
         Ok(Some(Frame { tag: message[0], body: &message[5..] }))
@@ -138,12 +138,12 @@ impl Wire {
         let mut scram = None;
         loop {
             self.flush().await?;
-            let frame = self.next().await?;
+            let frame = self.next_frame().await?;
             match frame.tag {
                 b'R' => self.outbox = authenticate(frame.body, password, &mut scram)?,
-                b'E' => return Err(WireError::server(frame)),
+                b'E' => return Err(WireError::from_error_response(frame)),
                 b'Z' => return Ok(()),
-                b'S' => self.major = major_in(frame.body).unwrap_or(self.major),
+                b'S' => self.major = parse_server_major_version(frame.body).unwrap_or(self.major),
                 // BackendKeyData, NoticeResponse.
                 b'K' | b'N' => {}
                 other => return Err(WireError::Protocol(format!("message {:?} while logging in", char::from(other)))),
@@ -163,15 +163,15 @@ impl Wire {
     }
 
     /// Waits for the next message.
-    pub async fn next(&mut self) -> Result<Frame<'_>, WireError> {
-        while self.inbox.complete_len()?.is_none() {
-            self.receive().await?;
+    pub async fn next_frame(&mut self) -> Result<Frame<'_>, WireError> {
+        while self.inbox.complete_message_len()?.is_none() {
+            self.read_into_inbox().await?;
         }
         // Complete, as the loop has seen.
-        self.inbox.take()?.ok_or_else(|| WireError::Protocol("nothing".to_owned()))
+        self.inbox.take_frame()?.ok_or_else(|| WireError::Protocol("nothing".to_owned()))
     }
 
-    async fn receive(&mut self) -> Result<(), WireError> {
+    async fn read_into_inbox(&mut self) -> Result<(), WireError> {
         let count = self.stream.read(self.inbox.spare_capacity()).await?;
         if count == 0 {
             return Err(WireError::Lost("the server closed the connection".to_owned()));
@@ -183,24 +183,25 @@ impl Wire {
     /// Waits for the answer to one write; after an error [`Classifier::closed`] gives the outcome. If this is dropped early, drop the connection.
     pub async fn read_outcome(&mut self, classifier: &mut Classifier) -> Result<WriteOutcome, WireError> {
         loop {
-            while let Some(frame) = self.inbox.take()? {
+            while let Some(frame) = self.inbox.take_frame()? {
                 if let Some(outcome) = classifier.feed(frame) {
                     return Ok(outcome);
                 }
             }
-            self.receive().await?;
+            self.read_into_inbox().await?;
         }
     }
 
     /// Waits, while idle, for the server to end the connection, and returns why. Ignores all messages but the error or the warning that
     /// comes last: a server that ends all its sessions, because one of its processes died, warns them.
-    pub async fn ended(&mut self) -> WireError {
+    pub async fn wait_for_disconnect(&mut self) -> WireError {
         let mut last_warning = None;
         loop {
-            match self.next().await {
-                Ok(frame) if frame.tag == b'E' => return WireError::server(frame),
+            match self.next_frame().await {
+                Ok(frame) if frame.tag == b'E' => return WireError::from_error_response(frame),
                 Ok(frame) if frame.tag == b'N' => {
-                    last_warning = (read_fields(frame.body).code == CRASH_SHUTDOWN).then(|| WireError::server(frame));
+                    last_warning = (parse_error_fields(frame.body).code == CRASH_SHUTDOWN)
+                        .then(|| WireError::from_error_response(frame));
                 }
                 Ok(_) => {}
                 Err(error) => return last_warning.unwrap_or(error),
@@ -211,7 +212,7 @@ impl Wire {
     /// Prepares the writers' statement with int4, int8 and text parameters, replacing the previous one.
     pub async fn prepare_write(&mut self, mix: Option<WriteMix>) -> Result<(), WireError> {
         frontend::close(b'S', WRITE_STATEMENT, &mut self.outbox)?;
-        frontend::parse(WRITE_STATEMENT, &sql::shared_rows::write(mix), [23, 20, 25], &mut self.outbox)?;
+        frontend::parse(WRITE_STATEMENT, &sql::shared_rows::writer_statement(mix), [23, 20, 25], &mut self.outbox)?;
         frontend::sync(&mut self.outbox);
         self.round_trip().await.map(drop)
     }
@@ -223,30 +224,30 @@ impl Wire {
     }
 
     /// The number of a client's newest row; None: it has none. Needs [`Wire::prepare_read`].
-    pub async fn newest(&mut self, client: u32) -> Result<Option<u64>, WireError> {
+    pub async fn newest_seq(&mut self, client: u32) -> Result<Option<u64>, WireError> {
         bind_and_execute(READ_STATEMENT, [&client.to_be_bytes()], &mut self.outbox)?;
         let value = self.round_trip().await?;
         Ok(value.and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes))
     }
 
     /// A client's newest row before number `seq`, 0 where there is none. None on a standby, which may still receive more.
-    pub async fn newest_before(&mut self, client: u32, seq: u64) -> Result<Option<u64>, WireError> {
-        Ok(self.first_value(&sql::newest_before(client, seq)).await?.and_then(|text| text.parse().ok()))
+    pub async fn newest_seq_before(&mut self, client: u32, seq: u64) -> Result<Option<u64>, WireError> {
+        Ok(self.query_first_value(&sql::newest_seq_before(client, seq)).await?.and_then(|text| text.parse().ok()))
     }
 
     /// The end of a primary's WAL, after all acknowledged commits.
-    pub async fn position(&mut self) -> Result<String, WireError> {
-        Ok(self.first_value(sql::INSERT_POSITION).await?.unwrap_or_default())
+    pub async fn current_wal_lsn(&mut self) -> Result<String, WireError> {
+        Ok(self.query_first_value(sql::INSERT_POSITION).await?.unwrap_or_default())
     }
 
     /// Whether the server has replayed up to `lsn`. PostgreSQL 19 answers when it has, or after a second.
     pub async fn has_replayed(&mut self, lsn: &str) -> Result<bool, WireError> {
-        let value = self.first_value(&sql::has_replayed(lsn, self.major)).await?.unwrap_or_default();
+        let value = self.query_first_value(&sql::has_replayed(lsn, self.major)).await?.unwrap_or_default();
         Ok(!["f", "timeout"].contains(&value.as_str()))
     }
 
     /// The first column of the first row, as text.
-    async fn first_value(&mut self, statement: &str) -> Result<Option<String>, WireError> {
+    async fn query_first_value(&mut self, statement: &str) -> Result<Option<String>, WireError> {
         frontend::query(statement, &mut self.outbox)?;
         Ok(self.round_trip().await?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
     }
@@ -256,10 +257,10 @@ impl Wire {
         self.flush().await?;
         let (mut value, mut error) = (None, None);
         loop {
-            let frame = self.next().await?;
+            let frame = self.next_frame().await?;
             match frame.tag {
                 b'D' if value.is_none() => value = row_values(frame.body).next().flatten().map(<[u8]>::to_vec),
-                b'E' => error = Some(WireError::server(frame)),
+                b'E' => error = Some(WireError::from_error_response(frame)),
                 b'Z' => return error.map_or(Ok(value), Err),
                 _ => {}
             }
@@ -268,7 +269,7 @@ impl Wire {
 
     /// Sets `synchronous_commit` for this session.
     pub async fn set_synchronous_commit(&mut self, level: &str) -> Result<(), WireError> {
-        self.first_value(&sql::set_synchronous_commit(level)).await.map(drop)
+        self.query_first_value(&sql::set_synchronous_commit(level)).await.map(drop)
     }
 }
 
@@ -342,14 +343,14 @@ impl Insert {
     }
 
     /// The message for this number.
-    pub fn with_seq(&mut self, seq: u64) -> &[u8] {
+    pub fn message_for_seq(&mut self, seq: u64) -> &[u8] {
         self.bytes[self.seq_at..self.seq_at + 8].copy_from_slice(&seq.to_be_bytes());
         &self.bytes
     }
 }
 
 /// The major version in a ParameterStatus: "server_version" and "18.1", each with a zero byte after it.
-fn major_in(body: &[u8]) -> Option<u32> {
+fn parse_server_major_version(body: &[u8]) -> Option<u32> {
     let value = body.strip_prefix(b"server_version\0")?;
     let digits: String = value.iter().take_while(|b| b.is_ascii_digit()).map(|b| char::from(*b)).collect();
     digits.parse().ok()
@@ -363,7 +364,7 @@ mod tests {
     #[test]
     fn insert_messages_differ_only_in_seq() {
         let mut insert = Insert::new(7, "abc").unwrap();
-        let (one, two) = (insert.with_seq(1).to_vec(), insert.with_seq(0x0102_0304_0506_0708).to_vec());
+        let (one, two) = (insert.message_for_seq(1).to_vec(), insert.message_for_seq(0x0102_0304_0506_0708).to_vec());
         assert_eq!(one.len(), two.len());
         let at = insert.seq_at;
         assert_eq!(two[at..at + 8], [1, 2, 3, 4, 5, 6, 7, 8]);
@@ -377,7 +378,7 @@ mod tests {
         for word in [[0, 0, 0, 0], [0, 0, 0, 3], [0xff; 4]] {
             inbox.spare_capacity()[..5].copy_from_slice(&[b'C', word[0], word[1], word[2], word[3]]);
             inbox.to = 5;
-            assert!(inbox.take().is_err(), "{word:?}");
+            assert!(inbox.take_frame().is_err(), "{word:?}");
             (inbox.from, inbox.to) = (0, 0);
         }
     }
@@ -400,7 +401,7 @@ mod tests {
                 spare[..count].copy_from_slice(&rest[..count]);
                 inbox.to += count;
                 rest = &rest[count..];
-                while let Some(frame) = inbox.take().unwrap() {
+                while let Some(frame) = inbox.take_frame().unwrap() {
                     seen.push(frame.body.len());
                 }
             }

@@ -1,7 +1,7 @@
 //! Converts the user's actions in a recorded lab to a scenario: the cluster, the commands with the pauses between them, and the verdict.
 
-use crate::model::commands::admit::admit;
-use crate::model::commands::{Command, Origin};
+use crate::model::commands::admit::check_admission;
+use crate::model::commands::{Command, CommandOrigin};
 use crate::model::lab::messages::{LabConfig, Msg, Playback};
 use crate::model::work::verdict::Verdict;
 use crate::model::{Lab, LabStage, OpId, Stamp, update};
@@ -24,7 +24,10 @@ pub struct ExtractedScenario {
 }
 
 /// Builds the scenario; the error says why there is none.
-pub fn scenario(header: &Header, messages: impl Iterator<Item = (Stamp, Msg)>) -> Result<ExtractedScenario, String> {
+pub fn extract_scenario(
+    header: &Header,
+    messages: impl Iterator<Item = (Stamp, Msg)>,
+) -> Result<ExtractedScenario, String> {
     let mut transcript = Transcript::default();
     for (at, msg) in messages {
         transcript.apply(at, msg);
@@ -82,7 +85,9 @@ impl Transcript {
             self.opening = Some((**opening).clone());
         }
         let command = match &msg {
-            Msg::Command(command, Origin::User | Origin::External(_)) if admit(self.lab.first(), command).is_ok() => {
+            Msg::Command(command, CommandOrigin::User | CommandOrigin::External(_))
+                if check_admission(self.lab.first_group(), command).is_ok() =>
+            {
                 Some(command.clone())
             }
             // A jump in a lesson creates a new cluster.
@@ -105,14 +110,14 @@ impl Transcript {
         }
     }
 
-    fn add_command(&mut self, at: Stamp, command: Command, first: u64) {
+    fn add_command(&mut self, at: Stamp, command: Command, first_op_id: u64) {
         let pause = self.idle.map_or(0, |since| at.ms_since(since));
         if self.batch.is_none() && pause >= PAUSE_MIN_MS {
             self.entries.push(DraftStep::Pause(pause));
         }
         let batch = self.batch.get_or_insert_default();
         batch.commands.push(command);
-        batch.ops.extend((first..self.lab.shared.next_op).map(OpId));
+        batch.ops.extend((first_op_id..self.lab.shared.next_op).map(OpId));
     }
 
     /// Records when the batch's operations finished, and whether one failed.
@@ -132,13 +137,13 @@ impl Transcript {
         let verified = batch.commands.contains(&Command::VERIFY) && batch.ended.is_some();
         let together = batch.commands.len() > 1;
         self.entries.push(DraftStep::Do { commands: batch.commands, together, may_fail });
-        if verified && let Some(found) = &self.lab.first().verification {
-            self.entries.push(DraftStep::Expect(expected(&found.verdict)));
+        if verified && let Some(found) = &self.lab.first_group().verification {
+            self.entries.push(DraftStep::Expect(verdict_expectation(&found.verdict)));
         }
     }
 }
 
-fn expected(verdict: &Verdict) -> String {
+fn verdict_expectation(verdict: &Verdict) -> String {
     match verdict.word() {
         // What could not be known then may be known in another run.
         "unknown" => "verdict != broken".to_owned(),
@@ -151,10 +156,10 @@ mod tests {
     use super::*;
     use crate::model::lab::messages::{OpOutcome, OpOutput};
     use crate::model::nodes::sample::{NodeObservation, NodeState, Observation};
-    use crate::recording::tests::{opening, up};
+    use crate::recording::tests::{brought_up_message, lab_config};
 
     fn open() -> Msg {
-        Msg::Open(Box::new(opening(1)))
+        Msg::Open(Box::new(lab_config(1)))
     }
 
     fn runs(node: &str) -> Msg {
@@ -162,7 +167,7 @@ mod tests {
     }
 
     fn user_command(text: &str) -> Msg {
-        Msg::Command(text.parse().unwrap(), Origin::User)
+        Msg::Command(text.parse().unwrap(), CommandOrigin::User)
     }
 
     fn done(id: u64, result: Result<OpOutput, String>) -> Msg {
@@ -171,7 +176,7 @@ mod tests {
 
     fn of(messages: Vec<(u64, Msg)>) -> Result<ExtractedScenario, String> {
         let all = messages.into_iter().map(|(ms, msg)| (Stamp(ms * 1_000), msg));
-        scenario(&Header { lab: "lab".into(), started: "2026-01-02T03:04".into(), ..Header::default() }, all)
+        extract_scenario(&Header { lab: "lab".into(), started: "2026-01-02T03:04".into(), ..Header::default() }, all)
     }
 
     fn command_step(commands: &[&str], together: bool, may_fail: bool) -> DraftStep {
@@ -185,10 +190,10 @@ mod tests {
             (100, user_command("pause")),
             (400, runs("p")),
             (400, runs("s1")),
-            (500, up(0)),
+            (500, brought_up_message(0)),
             (2_500, user_command("rate 50")),
-            (2_600, Msg::Command(crate::model::commands::WorkloadCommand::Pause.into(), Origin::Lab)),
-            (3_400, Msg::Command("commit on".parse().unwrap(), Origin::External(7))),
+            (2_600, Msg::Command(crate::model::commands::WorkloadCommand::Pause.into(), CommandOrigin::Lab)),
+            (3_400, Msg::Command("commit on".parse().unwrap(), CommandOrigin::External(7))),
             (3_500, user_command("kill s1")),
             (3_600, user_command("kill p")),
             (3_700, done(1, Ok(OpOutput::Plain))),
@@ -215,7 +220,7 @@ mod tests {
 
     #[test]
     fn recording_without_commands_gives_no_scenario() {
-        let why = of(vec![(0, open()), (500, up(0)), (600, user_command("thaw s1"))]).unwrap_err();
+        let why = of(vec![(0, open()), (500, brought_up_message(0)), (600, user_command("thaw s1"))]).unwrap_err();
         assert_eq!(why, "nothing was done by hand in this recording");
     }
 }

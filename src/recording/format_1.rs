@@ -25,7 +25,7 @@ struct Format1Header {
 pub fn migrate(bytes: Vec<u8>) -> Vec<u8> {
     let Some((old, mut from)) = read_old_header(&bytes) else { return bytes };
     let mut converted = encode_header(&Header { replab_recording: FORMAT, ..old.header });
-    let mut chain = ChainLink::of(&converted);
+    let mut chain = ChainLink::after_header(&converted);
     while from < bytes.len()
         && let Ok((old_text, len)) = decompress(&bytes[from..])
     {
@@ -35,12 +35,12 @@ pub fn migrate(bytes: Vec<u8>) -> Vec<u8> {
             text.push(b'\n');
         }
         let member = compress(&text, Compression::fast());
-        chain.add(&member);
+        chain.advance_past(&member);
         converted.extend(member);
         from += len;
     }
     if from == bytes.len() && !old.end_marked {
-        converted.extend(chain.tail());
+        converted.extend(chain.encode_end_of_recording());
     }
     converted.extend(&bytes[from..]);
     converted
@@ -58,14 +58,14 @@ fn convert_line(line: &[u8]) -> Vec<u8> {
     if let Some(command) = value.pointer_mut("/1/Command/0") {
         convert_command(command);
     }
-    for step in array(&mut value, "/1/Done/1/steps") {
+    for step in json_array_at(&mut value, "/1/Done/1/steps") {
         if let Value::String(text) = step {
-            *step = serde_json::json!(exact_step(text));
+            *step = serde_json::json!(parse_exact_step(text));
         }
     }
-    for step in array(&mut value, "/1/Open/script/steps") {
+    for step in json_array_at(&mut value, "/1/Open/script/steps") {
         for kind in ["/kind/Do", "/kind/Together"] {
-            array(step, kind).iter_mut().for_each(convert_command);
+            json_array_at(step, kind).iter_mut().for_each(convert_command);
         }
         if let Some(query) = step.pointer_mut("/kind/Sql").and_then(Value::as_object_mut)
             && let Some(sql) = query.get_mut("command").and_then(|command| command.get_mut("Sql")).map(Value::take)
@@ -76,7 +76,7 @@ fn convert_line(line: &[u8]) -> Vec<u8> {
     value.to_string().into_bytes()
 }
 
-fn array<'a>(value: &'a mut Value, pointer: &str) -> &'a mut [Value] {
+fn json_array_at<'a>(value: &'a mut Value, pointer: &str) -> &'a mut [Value] {
     value.pointer_mut(pointer).and_then(Value::as_array_mut).map_or(&mut [], Vec::as_mut_slice)
 }
 
@@ -87,7 +87,7 @@ fn convert_command(command: &mut Value) {
 }
 
 /// Classifies a step of an action. Only SQL follows a node's name and starts with a word in capitals.
-fn exact_step(text: &str) -> ExactStep {
+fn parse_exact_step(text: &str) -> ExactStep {
     if let Some((node, sql)) = text.split_once(": ")
         && let Ok(node) = node.parse()
         && let Some(verb) = sql.split(|c: char| !c.is_ascii_alphabetic()).next()

@@ -22,11 +22,11 @@ const NO_END: &str = "it has no end: the lab still runs, or replab was killed, o
 /// The bytes of a recording, in memory or in a file.
 pub trait RecordingSource {
     /// The bytes of one chunk.
-    fn chunk(&self, location: &ChunkLocation) -> std::io::Result<Vec<u8>>;
+    fn read_chunk_bytes(&self, location: &ChunkLocation) -> std::io::Result<Vec<u8>>;
 }
 
 impl RecordingSource for Vec<u8> {
-    fn chunk(&self, location: &ChunkLocation) -> std::io::Result<Vec<u8>> {
+    fn read_chunk_bytes(&self, location: &ChunkLocation) -> std::io::Result<Vec<u8>> {
         let from = usize::try_from(location.offset).unwrap_or(usize::MAX);
         let end = from.saturating_add(location.len);
         self.get(from..end).map(<[u8]>::to_vec).ok_or_else(|| std::io::Error::other("the recording was truncated"))
@@ -77,11 +77,11 @@ impl RecordingIndex {
     pub fn load(bytes: &[u8]) -> Result<(Self, Lab), RecordingError> {
         let (header, mut offset) = read_header(bytes)?;
         let (mut index, mut lab) = (Self::new(header), Lab::default());
-        let mut chain = ChainLink::of(&bytes[..offset]);
+        let mut chain = ChainLink::after_header(&bytes[..offset]);
         let mut ended = false;
         while offset < bytes.len() {
             let chunk = read_chunk(&bytes[offset..]).and_then(|DecodedChunk { link: tie, messages, len }| {
-                chain.check(&tie)?;
+                chain.verify_matches(&tie)?;
                 let span = messages.first().zip(messages.last()).map(|((from, _), (to, _))| (*from, *to));
                 Ok((span, apply_chunk(&lab, messages)?, len))
             });
@@ -95,11 +95,11 @@ impl RecordingIndex {
             ended = span.is_none();
             if let Some((from, to)) = span {
                 index.start_chunk(&lab);
-                index.push(ChunkLocation { from, to, offset: offset as u64, len });
+                index.push_chunk(ChunkLocation { from, to, offset: offset as u64, len });
             }
             lab = after;
             index.update_marks(&lab.shared);
-            chain.add(&bytes[offset..offset + len]);
+            chain.advance_past(&bytes[offset..offset + len]);
             offset += len;
         }
         index.valid_len = offset;
@@ -127,7 +127,7 @@ impl RecordingIndex {
         }
         match serde_json::to_vec(before) {
             Ok(text) => {
-                self.keyframes.push(Keyframe { chunk, compressed: compress(&text, Compression::fast()).into() })
+                self.keyframes.push(Keyframe { chunk, compressed: compress(&text, Compression::fast()).into() });
             }
             // A seek then starts from the previous keyframe, and takes longer.
             Err(error) => tracing::warn!(%error, "no keyframe"),
@@ -135,16 +135,16 @@ impl RecordingIndex {
     }
 
     /// Adds the chunk that was started, with its location in the file.
-    pub fn push(&mut self, location: ChunkLocation) {
+    pub fn push_chunk(&mut self, location: ChunkLocation) {
         self.chunks.push(location);
     }
 
     /// Adds marks for new journal entries, and for chapters of the lesson that have started.
     pub fn update_marks(&mut self, lab: &Shared) {
         let known = self.marks.len();
-        let commands = lab.journal.since(self.entries_seen).filter(|entry| entry.actor != Actor::Lab);
+        let commands = lab.journal.entries_since(self.entries_seen).filter(|entry| entry.actor != Actor::Lab);
         self.marks.extend(commands.map(|entry| Mark { at: entry.at, text: entry.text.clone(), is_chapter: false }));
-        self.entries_seen = lab.journal.written();
+        self.entries_seen = lab.journal.total_entries_written();
         if let Some(script) = &lab.script {
             let new = script.chapter_starts.iter().skip(self.chapters_seen);
             let named = new.filter_map(|(step, at)| Some((script.chapter_of(*step)?, *at)));
@@ -156,7 +156,7 @@ impl RecordingIndex {
     }
 
     /// The time of the last message.
-    pub fn end(&self) -> Stamp {
+    pub fn last_message_at(&self) -> Stamp {
         self.chunks.last().map_or(Stamp(0), |location| location.to)
     }
 
@@ -166,7 +166,7 @@ impl RecordingIndex {
     }
 
     /// The next mark after a position, or the last one before it.
-    pub fn mark(&self, from: Stamp, forward: bool) -> Option<&Mark> {
+    pub fn adjacent_mark(&self, from: Stamp, forward: bool) -> Option<&Mark> {
         if forward {
             self.marks.iter().find(|mark| mark.at > from)
         } else {
@@ -175,7 +175,7 @@ impl RecordingIndex {
     }
 
     /// The last keyframe at or before `at`: the number of the chunk that it precedes, and the model.
-    fn keyframe(&self, at: Stamp) -> (usize, Lab) {
+    fn keyframe_at_or_before(&self, at: Stamp) -> (usize, Lab) {
         let chunk = self.chunks.partition_point(|location| location.from <= at).saturating_sub(1);
         let mut frames = self.keyframes.iter().rev().filter(|frame| frame.chunk <= chunk);
         let read = |frame: &Keyframe| {
@@ -204,7 +204,7 @@ fn apply_chunk(before: &Lab, messages: Vec<(Stamp, Msg)>) -> Result<Lab, String>
 }
 
 fn ledger_sums(lab: &Lab) -> [u64; 5] {
-    let c = lab.first().ledger.counts();
+    let c = lab.first_group().ledger.counts();
     [c.tried, c.acked, c.acked_with_warning, c.failed, c.unknown]
 }
 
@@ -219,15 +219,15 @@ pub struct RecordingPlayer {
 }
 
 impl RecordingPlayer {
-    pub fn at(&self) -> Stamp {
+    pub fn position(&self) -> Stamp {
         self.at
     }
 
     /// Seeks to a position, clamped to the recording's end.
     pub fn seek(&mut self, index: &RecordingIndex, source: &impl RecordingSource, to: Stamp) -> Result<(), String> {
-        let to = to.min(index.end());
+        let to = to.min(index.last_message_at());
         if to < self.at || to.ms_since(self.at) > NEAR_MS {
-            (self.next, self.lab) = index.keyframe(to);
+            (self.next, self.lab) = index.keyframe_at_or_before(to);
             self.rest = Vec::new();
         }
         while let Some((at, msg)) = self.next_message(index, source)? {
@@ -243,9 +243,13 @@ impl RecordingPlayer {
     }
 
     /// Advances to the next message that changes more than the clock and the charts; false where there is none.
-    pub fn step(&mut self, index: &RecordingIndex, source: &impl RecordingSource) -> Result<bool, String> {
+    pub fn step_to_next_change(
+        &mut self,
+        index: &RecordingIndex,
+        source: &impl RecordingSource,
+    ) -> Result<bool, String> {
         while let Some((at, msg)) = self.next_message(index, source)? {
-            let is_notable = !msg.is_routine();
+            let is_notable = !msg.can_delay_redraw();
             update(&mut self.lab, at, msg);
             self.at = at;
             if is_notable {
@@ -262,7 +266,7 @@ impl RecordingPlayer {
     ) -> Result<Option<(Stamp, Msg)>, String> {
         while self.rest.is_empty() {
             let Some(location) = index.chunks.get(self.next) else { return Ok(None) };
-            let bytes = source.chunk(location).map_err(|error| error.to_string())?;
+            let bytes = source.read_chunk_bytes(location).map_err(|error| error.to_string())?;
             self.rest = read_chunk(&bytes)?.messages;
             self.rest.reverse();
             self.next += 1;

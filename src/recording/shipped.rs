@@ -13,6 +13,6 @@ macro_rules! shipped {
 shipped!["01-first-steps", "07-async-failover-loses", "23-split-brain", "28-conflicts", "31-one-database-per-region"];
 
 /// Finds a shipped recording by its lesson's number, its whole name or its words.
-pub fn named(name: &str) -> Option<(&'static str, &'static [u8])> {
+pub fn find_shipped_recording(name: &str) -> Option<(&'static str, &'static [u8])> {
     SHIPPED.iter().copied().find(|(lesson, _)| matches_name(lesson, name))
 }

@@ -3,7 +3,7 @@
 use keyframes::RecordingSource as _;
 use proptest::prelude::*;
 
-use crate::model::commands::{Command, LabCommand, Origin};
+use crate::model::commands::{Command, CommandOrigin, LabCommand};
 use crate::model::lab::messages::{LabConfig, OpOutcome, OpOutput, Platform, WriterPlan};
 use crate::model::nodes::sample::{NodeObservation, NodeState, Observation};
 use crate::model::nodes::topology::Topology;
@@ -11,12 +11,12 @@ use crate::model::work::ledger::{Ack, IdRange};
 use crate::model::{Lab, NodeName, OpId, update};
 use crate::recording::*;
 
-pub(super) fn opening(standbys: u32) -> LabConfig {
+pub(super) fn lab_config(standbys: u32) -> LabConfig {
     LabConfig {
         lab: "lab".into(),
         runtime: "fake".into(),
         source: String::new(),
-        topology: Topology::primary_with(standbys),
+        topology: Topology::primary_with_standbys(standbys),
         script: None,
         read_only: false,
         writer: WriterPlan::default(),
@@ -24,7 +24,7 @@ pub(super) fn opening(standbys: u32) -> LabConfig {
     }
 }
 
-pub(super) fn up(id: u64) -> Msg {
+pub(super) fn brought_up_message(id: u64) -> Msg {
     let up = OpOutput::BroughtUp {
         ms: 500,
         postgres: "18.6".into(),
@@ -36,8 +36,8 @@ pub(super) fn up(id: u64) -> Msg {
 }
 
 /// The messages of a lab that writes continuously, with a user command every ten seconds.
-fn messages(seconds: u64) -> Vec<(Stamp, Msg)> {
-    let mut all = vec![(Stamp(0), Msg::Open(Box::new(opening(2)))), (Stamp(500_000), up(0))];
+fn busy_lab_messages(seconds: u64) -> Vec<(Stamp, Msg)> {
+    let mut all = vec![(Stamp(0), Msg::Open(Box::new(lab_config(2)))), (Stamp(500_000), brought_up_message(0))];
     for tenth in 6..seconds * 10 {
         let at = Stamp(tenth * 100_000);
         let range = IdRange { client: 1, first: tenth, last: tenth };
@@ -47,28 +47,28 @@ fn messages(seconds: u64) -> Vec<(Stamp, Msg)> {
         if tenth % 100 == 0 {
             let s1: NodeName = "s1".parse().unwrap();
             let state = if tenth % 200 == 0 { NodeState::Frozen } else { NodeState::Running };
-            all.push((at, Msg::Command(LabCommand::Heartbeat(tenth % 200 == 0).into(), Origin::User)));
+            all.push((at, Msg::Command(LabCommand::Heartbeat(tenth % 200 == 0).into(), CommandOrigin::User)));
             all.push((at, Msg::Observed(Observation::Node(s1, NodeObservation::State(state)))));
         }
     }
     all
 }
 
-fn file(messages: &[(Stamp, Msg)]) -> Vec<u8> {
+fn encode_recording(messages: &[(Stamp, Msg)]) -> Vec<u8> {
     let mut bytes = encode_header(&Header { replab_recording: FORMAT, lab: "lab".into(), ..Header::default() });
-    let (mut chunk, mut chain) = (RecordingChunk::default(), ChainLink::of(&bytes));
+    let (mut chunk, mut chain) = (RecordingChunk::default(), ChainLink::after_header(&bytes));
     for (n, (at, msg)) in messages.iter().enumerate() {
-        if chunk.add(*at, msg).unwrap() || n + 1 == messages.len() {
-            let member = chunk.seal(0, &chain).unwrap().1;
-            chain.add(&member);
+        if chunk.push_and_check_full(*at, msg).unwrap() || n + 1 == messages.len() {
+            let member = chunk.take_compressed(0, &chain).unwrap().1;
+            chain.advance_past(&member);
             bytes.extend(member);
         }
     }
-    bytes.extend(chain.tail());
+    bytes.extend(chain.encode_end_of_recording());
     bytes
 }
 
-fn model_of(messages: &[(Stamp, Msg)], until: Stamp) -> Lab {
+fn replay_until(messages: &[(Stamp, Msg)], until: Stamp) -> Lab {
     let mut model = Lab::default();
     for (at, msg) in messages.iter().take_while(|(at, _)| *at <= until) {
         update(&mut model, *at, msg.clone());
@@ -89,50 +89,50 @@ fn is_model_of_prefix(model: &Lab, messages: &[(Stamp, Msg)]) -> bool {
 
 #[test]
 fn replay_reproduces_model() {
-    let messages = messages(30);
-    let bytes = file(&messages);
+    let messages = busy_lab_messages(30);
+    let bytes = encode_recording(&messages);
     let (index, end) = RecordingIndex::load(&bytes).unwrap();
-    assert_eq!((index.damage.clone(), index.end()), (None, messages.last().unwrap().0));
-    assert_eq!(end, model_of(&messages, index.end()));
-    assert_eq!(end.first().ledger.counts().acked, 294);
+    assert_eq!((index.damage.clone(), index.last_message_at()), (None, messages.last().unwrap().0));
+    assert_eq!(end, replay_until(&messages, index.last_message_at()));
+    assert_eq!(end.first_group().ledger.counts().acked, 294);
 }
 
 #[test]
 fn seek_reaches_any_position() {
-    let messages = messages(400);
-    let bytes = file(&messages);
+    let messages = busy_lab_messages(400);
+    let bytes = encode_recording(&messages);
     let (index, _) = RecordingIndex::load(&bytes).unwrap();
     let mut player = RecordingPlayer::default();
     for second in [399, 3, 200, 201, 40, 39, 0, 398] {
         let at = Stamp(second * 1_000_000 + 50_000);
         player.seek(&index, &bytes, at).unwrap();
-        assert_eq!(player.at(), at);
-        assert_eq!(player.lab, model_of(&messages, at), "at {second} s");
+        assert_eq!(player.position(), at);
+        assert_eq!(player.lab, replay_until(&messages, at), "at {second} s");
     }
 }
 
 #[test]
 fn step_skips_routine_messages_and_commands_are_marks() {
-    let bytes = file(&messages(45));
+    let bytes = encode_recording(&busy_lab_messages(45));
     let (index, _) = RecordingIndex::load(&bytes).unwrap();
     let seconds: Vec<u64> = index.marks.iter().map(|mark| mark.at.0 / 1_000_000).collect();
     assert_eq!(seconds, [10, 20, 30, 40]);
-    assert_eq!(index.mark(Stamp(10_000_000), true).unwrap().at, Stamp(20_000_000));
-    assert_eq!(index.mark(Stamp(10_000_000), false), None);
+    assert_eq!(index.adjacent_mark(Stamp(10_000_000), true).unwrap().at, Stamp(20_000_000));
+    assert_eq!(index.adjacent_mark(Stamp(10_000_000), false), None);
     let mut player = RecordingPlayer::default();
     player.seek(&index, &bytes, Stamp(5_000_000)).unwrap();
-    assert!(player.step(&index, &bytes).unwrap());
-    assert_eq!(player.at(), Stamp(10_000_000));
+    assert!(player.step_to_next_change(&index, &bytes).unwrap());
+    assert_eq!(player.position(), Stamp(10_000_000));
 }
 
 #[test]
 fn chapters_of_a_lesson_are_marks_too() {
     let text = "title = \"T\"\nsummary = \"S\"\n[[step]]\nchapter = \"One\"\npause = \"1s\"\n[[step]]\npause = \"5s\"\n\
                 [[step]]\nchapter = \"Two\"\nsay = \"Hello\"\n";
-    let mut messages = messages(45);
+    let mut messages = busy_lab_messages(45);
     let script = crate::scenario::parse("t", text).unwrap().script;
-    messages[0].1 = Msg::Open(Box::new(LabConfig { script: Some(script), ..opening(2) }));
-    let (index, _) = RecordingIndex::load(&file(&messages)).unwrap();
+    messages[0].1 = Msg::Open(Box::new(LabConfig { script: Some(script), ..lab_config(2) }));
+    let (index, _) = RecordingIndex::load(&encode_recording(&messages)).unwrap();
     let chapters: Vec<(u64, &str)> = index
         .marks
         .iter()
@@ -146,7 +146,7 @@ fn chapters_of_a_lesson_are_marks_too() {
 #[test]
 fn a_day_keeps_few_keyframes() {
     let mut index = RecordingIndex::new(Header::default());
-    let model = model_of(&messages(20), Stamp(20_000_000));
+    let model = replay_until(&busy_lab_messages(20), Stamp(20_000_000));
     let one = {
         index.start_chunk(&model);
         index.keyframe_bytes()
@@ -154,7 +154,7 @@ fn a_day_keeps_few_keyframes() {
     for chunk in 0..43_200_u64 {
         index.start_chunk(&model);
         let (from, to) = (Stamp(chunk * 2_000_000), Stamp(chunk * 2_000_000 + 1_999_999));
-        index.push(ChunkLocation { from, to, offset: chunk * 100, len: 100 });
+        index.push_chunk(ChunkLocation { from, to, offset: chunk * 100, len: 100 });
     }
     assert!(index.keyframe_bytes() <= 256 * one, "{} bytes", index.keyframe_bytes());
     assert!(index.keyframe_bytes() >= 128 * one, "{} bytes", index.keyframe_bytes());
@@ -173,29 +173,29 @@ fn foreign_and_newer_files_are_refused() {
 fn truncated_source_is_an_error() {
     let short: Vec<u8> = vec![0; 10];
     let location = ChunkLocation { from: Stamp(0), to: Stamp(1), offset: 8, len: 4 };
-    assert!(short.chunk(&location).is_err());
+    assert!(short.read_chunk_bytes(&location).is_err());
 }
 
 proptest! {
     /// After truncation or corruption anywhere, the prefix is replayed and the damage is reported.
     #[test]
     fn damage_loses_only_later_chunks(at in 0.0..1.0_f64, cut in any::<bool>(), flip in 1..=255_u8) {
-        let messages = messages(12);
-        let intact = file(&messages);
+        let messages = busy_lab_messages(12);
+        let intact = encode_recording(&messages);
         let mut bytes = intact.clone();
         let location = (at * bytes.len() as f64) as usize;
         if cut { bytes.truncate(location) } else { bytes[location] ^= flip }
         // A corrupt header makes the file unreadable; the checksum doesn't cover all of a gzip header (its timestamp, for example).
         if let Ok((index, model)) = RecordingIndex::load(&bytes) {
             prop_assert!(is_model_of_prefix(&model, &messages), "the replay is a prefix of the original");
-            let all = index.end() == messages.last().unwrap().0;
+            let all = index.last_message_at() == messages.last().unwrap().0;
             prop_assert!(index.damage.is_some() || (all && !cut) || bytes == intact);
         }
     }
 }
 
 /// The bytes of each member: the header, the chunks and the end marker.
-fn chunks(bytes: &[u8]) -> Vec<Vec<u8>> {
+fn split_gzip_members(bytes: &[u8]) -> Vec<Vec<u8>> {
     let (index, _) = RecordingIndex::load(bytes).unwrap();
     let mut cuts: Vec<usize> = index.chunks.iter().map(|location| location.offset as usize).collect();
     let last = index.chunks.last().unwrap();
@@ -207,8 +207,8 @@ fn chunks(bytes: &[u8]) -> Vec<Vec<u8>> {
 /// Each chunk links to the previous one: the first missing, duplicated or misplaced chunk is damage, as is everything after it.
 #[test]
 fn missing_duplicated_or_swapped_chunk_is_damage() {
-    let messages = messages(30);
-    let intact = chunks(&file(&messages));
+    let messages = busy_lab_messages(30);
+    let intact = split_gzip_members(&encode_recording(&messages));
     assert!(intact.len() > 10, "{} parts", intact.len());
     for at in 1..intact.len() {
         let (mut missing, mut doubled, mut swapped) = (intact.clone(), intact.clone(), intact.clone());
@@ -228,41 +228,43 @@ fn missing_duplicated_or_swapped_chunk_is_damage() {
     }
     // A chunk with the same number from another recording.
     let mut foreign = intact.clone();
-    foreign[3] = chunks(&file(&self::messages(31)[4..]))[3].clone();
+    foreign[3] = split_gzip_members(&encode_recording(&self::busy_lab_messages(31)[4..]))[3].clone();
     let damage = RecordingIndex::load(&foreign.concat()).unwrap().0.damage.unwrap();
     assert!(damage.contains("not what was written"), "{damage}");
 }
 
 #[test]
 fn a_recording_whose_time_goes_backward_is_damaged() {
-    let mut back = messages(30);
+    let mut back = busy_lab_messages(30);
     back[100].0 = Stamp(1);
-    assert!(RecordingIndex::load(&file(&back)).unwrap().0.damage.unwrap().contains("its time goes backward"));
+    assert!(
+        RecordingIndex::load(&encode_recording(&back)).unwrap().0.damage.unwrap().contains("its time goes backward")
+    );
 }
 
 /// The ledger restarts only at startup or on a reset.
 #[test]
 fn a_recording_whose_ledger_shrinks_is_damaged() {
-    let (reset, end) = (Msg::Command(Command::RESET, Origin::User), Stamp(30_000_000));
-    let mut valid = messages(30);
-    valid.extend([(end, reset), (end, up(1))]);
-    let (index, model) = RecordingIndex::load(&file(&valid)).unwrap();
-    assert_eq!((index.damage, model.first().ledger.counts().tried), (None, 0), "a reset empties the ledger");
-    let mut false_start = messages(30);
-    false_start.extend([(end, Msg::Open(Box::new(opening(2)))), (end, up(1))]);
-    let damage = RecordingIndex::load(&file(&false_start)).unwrap().0.damage.unwrap();
+    let (reset, end) = (Msg::Command(Command::RESET, CommandOrigin::User), Stamp(30_000_000));
+    let mut valid = busy_lab_messages(30);
+    valid.extend([(end, reset), (end, brought_up_message(1))]);
+    let (index, model) = RecordingIndex::load(&encode_recording(&valid)).unwrap();
+    assert_eq!((index.damage, model.first_group().ledger.counts().tried), (None, 0), "a reset empties the ledger");
+    let mut false_start = busy_lab_messages(30);
+    false_start.extend([(end, Msg::Open(Box::new(lab_config(2)))), (end, brought_up_message(1))]);
+    let damage = RecordingIndex::load(&encode_recording(&false_start)).unwrap().0.damage.unwrap();
     assert!(damage.contains("a ledger total decreases"), "{damage}");
 }
 
 #[test]
 fn truncation_between_chunks_is_detected() {
-    let intact = file(&messages(12));
+    let intact = encode_recording(&busy_lab_messages(12));
     let (index, _) = RecordingIndex::load(&intact).unwrap();
     for location in &index.chunks {
         let (cut, _) = RecordingIndex::load(&intact[..location.offset as usize]).unwrap();
         assert!(cut.damage.unwrap().contains("no end"), "cut at {}", location.offset);
     }
-    let last = chunks(&intact).pop().unwrap().len();
+    let last = split_gzip_members(&intact).pop().unwrap().len();
     let (cut, _) = RecordingIndex::load(&intact[..intact.len() - last]).unwrap();
     assert!(cut.damage.is_some());
 }

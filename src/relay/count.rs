@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::model::network::links::DirectionTraffic;
-use crate::relay::locked;
+use crate::relay::lock_ignoring_poison;
 use crate::relay::protocol::{Direction, WireActivity};
 
 /// A snapshot of a relay's counters.
@@ -27,7 +27,7 @@ pub struct RelayStats {
 
 impl RelayStats {
     /// Adds the counts from `before`, when another helper ran the relay. The connections of that time have ended.
-    pub(super) fn after(self, before: &Self) -> Self {
+    pub(super) fn plus_earlier_totals(self, before: &Self) -> Self {
         Self {
             up: sum(self.up, before.up),
             down: sum(self.down, before.down),
@@ -51,24 +51,24 @@ impl Default for TrafficCounters {
 
 impl TrafficCounters {
     pub(super) fn snapshot(&self) -> RelayStats {
-        *locked(&self.0)
+        *lock_ignoring_poison(&self.0)
     }
 
     /// Takes over the counts of a relay in the helper.
     pub(super) fn set(&self, reading: RelayStats) {
-        *locked(&self.0) = reading;
+        *lock_ignoring_poison(&self.0) = reading;
     }
 
     /// Counts a connection as open until the result is dropped.
-    pub(super) fn open(&self) -> OpenGuard<'_> {
-        let mut counts = locked(&self.0);
+    pub(super) fn track_open_connection(&self) -> OpenGuard<'_> {
+        let mut counts = lock_ignoring_poison(&self.0);
         counts.opened += 1;
         counts.open += 1;
         OpenGuard(self)
     }
 
     pub(super) fn record(&self, direction: Direction, bytes: usize, activity: WireActivity) {
-        let mut counts = locked(&self.0);
+        let mut counts = lock_ignoring_poison(&self.0);
         let passed = if direction == Direction::Up { &mut counts.up } else { &mut counts.down };
         *passed = sum(*passed, DirectionTraffic { bytes: bytes as u64, messages: activity.messages });
         counts.round_trips += u64::from(activity.completes_round_trip);
@@ -77,7 +77,7 @@ impl TrafficCounters {
 
     /// Records that a connection closed with a request unanswered.
     pub(super) fn abandon_request(&self) {
-        locked(&self.0).waiting -= 1;
+        lock_ignoring_poison(&self.0).waiting -= 1;
     }
 }
 
@@ -85,7 +85,7 @@ pub(super) struct OpenGuard<'a>(&'a TrafficCounters);
 
 impl Drop for OpenGuard<'_> {
     fn drop(&mut self) {
-        locked(&self.0.0).open -= 1;
+        lock_ignoring_poison(&self.0.0).open -= 1;
     }
 }
 

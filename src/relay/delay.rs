@@ -38,12 +38,12 @@ impl DelayLine {
     }
 
     /// Whether more may be read. Without a delay: only when everything was forwarded.
-    pub(super) fn has_capacity(&self, slow: Option<LinkDelay>) -> bool {
-        !self.ended && if slow.is_some() { self.size < MAX_BUFFERED_BYTES } else { self.segments.is_empty() }
+    pub(super) fn has_capacity(&self, link_delay: Option<LinkDelay>) -> bool {
+        !self.ended && if link_delay.is_some() { self.size < MAX_BUFFERED_BYTES } else { self.segments.is_empty() }
     }
 
-    pub(super) fn push(&mut self, segment: Segment, slow: Option<LinkDelay>) {
-        let wanted = Instant::now() + slow.map_or(Duration::ZERO, |slow| self.random_delay(slow));
+    pub(super) fn push(&mut self, segment: Segment, link_delay: Option<LinkDelay>) {
+        let wanted = Instant::now() + link_delay.map_or(Duration::ZERO, |slow| self.random_delay(slow));
         // No segment overtakes the one before it.
         let due = self.segments.back().map_or(wanted, |(last, _)| wanted.max(*last));
         match &segment {
@@ -53,21 +53,22 @@ impl DelayLine {
         self.segments.push_back((due, segment));
     }
 
-    fn random_delay(&mut self, slow: LinkDelay) -> Duration {
-        let (low, high) = (slow.delay_us - slow.jitter_us, slow.delay_us + slow.jitter_us);
+    fn random_delay(&mut self, link_delay: LinkDelay) -> Duration {
+        let (low, high) = (link_delay.delay_us - link_delay.jitter_us, link_delay.delay_us + link_delay.jitter_us);
         Duration::from_micros(self.random.u64(low..=high))
     }
 
     /// Applies a changed delay: nothing in flight waits longer than the new delay allows.
-    pub(super) fn retime(&mut self, slow: Option<LinkDelay>) {
-        let latest = Instant::now() + slow.map_or(Duration::ZERO, |s| Duration::from_micros(s.delay_us + s.jitter_us));
+    pub(super) fn apply_changed_delay(&mut self, link_delay: Option<LinkDelay>) {
+        let latest =
+            Instant::now() + link_delay.map_or(Duration::ZERO, |s| Duration::from_micros(s.delay_us + s.jitter_us));
         for (due, _) in &mut self.segments {
             *due = latest.min(*due);
         }
     }
 
     /// The next segment and its due time. No bytes means end of stream.
-    pub(super) fn next(&self) -> Option<(Instant, Option<&[u8]>)> {
+    pub(super) fn peek_next_segment(&self) -> Option<(Instant, Option<&[u8]>)> {
         self.segments.front().map(|(due, segment)| match segment {
             Segment::Bytes(bytes) => (*due, Some(&bytes[self.done..])),
             Segment::End(_) => (*due, None),
@@ -75,8 +76,8 @@ impl DelayLine {
     }
 
     /// Marks bytes of the next segment as forwarded. Returns the segment once it is complete.
-    pub(super) fn advance(&mut self, count: usize) -> Option<Segment> {
-        self.done += count;
+    pub(super) fn advance(&mut self, forwarded_bytes: usize) -> Option<Segment> {
+        self.done += forwarded_bytes;
         let is_complete = |(_, segment): &mut (Instant, Segment)| !matches!(segment, Segment::Bytes(bytes) if self.done < bytes.len());
         let (_, segment) = self.segments.pop_front_if(is_complete)?;
         self.done = 0;
@@ -105,10 +106,10 @@ mod tests {
                 prop_assert!(due >= before + Duration::from_micros(slow.delay_us - slow.jitter_us));
             }
             prop_assert!(line.segments.iter().is_sorted_by_key(|(due, _)| *due));
-            line.retime(Some(LinkDelay::new(10, 0).unwrap()));
+            line.apply_changed_delay(Some(LinkDelay::new(10, 0).unwrap()));
             prop_assert!(line.segments.iter().all(|(due, _)| *due <= Instant::now() + Duration::from_micros(10)));
             for i in 0..delays.len() {
-                while let Some((_, Some(bytes))) = line.next() {
+                while let Some((_, Some(bytes))) = line.peek_next_segment() {
                     prop_assert_eq!(bytes[0], i as u8);
                     if line.advance(1).is_some() { break }
                 }

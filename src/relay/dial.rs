@@ -41,7 +41,7 @@ pub(super) type UpstreamStream = Either<TcpStream, Either<UnixStream, Tunnel>>;
 impl DialTarget {
     async fn connect(&self) -> io::Result<UpstreamStream> {
         Ok(match self {
-            Self::Tcp(address) => UpstreamStream::Left(tcp(*address).await?),
+            Self::Tcp(address) => UpstreamStream::Left(connect_tcp(*address).await?),
             Self::Unix(path) => UpstreamStream::Right(Either::Left(UnixStream::connect(path).await?)),
             Self::Sidecar(tunnels, address) => UpstreamStream::Right(Either::Right(tunnels.connect(*address).await?)),
             Self::Down => return Err(io::ErrorKind::ConnectionRefused.into()),
@@ -65,7 +65,7 @@ pub(super) async fn connect_upstream(
     }
 }
 
-pub(super) async fn tcp(address: SocketAddr) -> io::Result<TcpStream> {
+pub(super) async fn connect_tcp(address: SocketAddr) -> io::Result<TcpStream> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     limit_buffers(&socket)?;
     let stream = socket.connect(address).await?;

@@ -32,23 +32,23 @@ impl RelayFaults {
     }
 
     /// Whether connections are to be reset. Not during a cut: the reset couldn't reach the peers.
-    pub(super) fn refuses(&self) -> bool {
+    pub(super) fn resets_connections(&self) -> bool {
         self.up.refuse && !self.is_cut()
     }
 
-    pub(super) fn round_trip(&self) -> Duration {
+    pub(super) fn round_trip_delay(&self) -> Duration {
         let delay = |lane: &DirectionFaults| lane.slow.map_or(0, |slow| slow.delay_us);
         Duration::from_micros(delay(&self.up) + delay(&self.down))
     }
 }
 
 /// Returns when `holds` is true of the faults.
-pub(super) async fn until(faults: &watch::Sender<RelayFaults>, holds: impl Fn(&RelayFaults) -> bool) {
-    drop(faults.subscribe().wait_for(holds).await);
+pub(super) async fn wait_for_faults(faults: &watch::Sender<RelayFaults>, condition: impl Fn(&RelayFaults) -> bool) {
+    drop(faults.subscribe().wait_for(condition).await);
 }
 
 /// Returns `wait` after `since`, by the newest faults. Keeps waiting while `wait` gives None.
-async fn until_due(
+async fn wait_fault_dependent_delay(
     faults: &watch::Sender<RelayFaults>,
     since: Instant,
     wait: impl Fn(&RelayFaults) -> Option<Duration>,
@@ -70,18 +70,20 @@ async fn until_due(
 }
 
 /// Waits as long as TCP's handshake would take: until nothing is cut, and for the round trip's delay.
-pub(super) async fn handshake(faults: &watch::Sender<RelayFaults>) {
-    until_due(faults, Instant::now(), |now| (!now.is_cut()).then(|| now.round_trip())).await;
+pub(super) async fn simulate_handshake_delay(faults: &watch::Sender<RelayFaults>) {
+    wait_fault_dependent_delay(faults, Instant::now(), |now| (!now.is_cut()).then(|| now.round_trip_delay())).await;
 }
 
 /// Returns when a connection that opens now is too old, as for some firewalls. Not during a cut: the reset couldn't reach the peers.
-pub(super) async fn expiry(faults: &watch::Sender<RelayFaults>) {
-    until_due(faults, Instant::now(), |now| now.up.expires_us.filter(|_| !now.is_cut()).map(Duration::from_micros))
-        .await;
+pub(super) async fn wait_for_connection_expiry(faults: &watch::Sender<RelayFaults>) {
+    wait_fault_dependent_delay(faults, Instant::now(), |now| {
+        now.up.expires_us.filter(|_| !now.is_cut()).map(Duration::from_micros)
+    })
+    .await;
 }
 
 /// Closes with a reset, so that the other side doesn't take it for a normal end.
-pub(super) fn reset(stream: TcpStream) {
+pub(super) fn close_with_reset(stream: TcpStream) {
     // A connection that is already broken needs no reset.
     let _ = stream.set_zero_linger();
 }

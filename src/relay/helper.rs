@@ -20,7 +20,7 @@ use yamux::Mode;
 
 use crate::relay::dial::DialTarget;
 use crate::relay::streams::{Tunnels, multiplex};
-use crate::relay::{LinkState, RelayStats, locked, thread};
+use crate::relay::{LinkState, RelayStats, lock_ignoring_poison, relay_runtime};
 use messages::{DesiredRelayState, HelperReport, HelperRequest, RelayUpstream};
 
 mod messages;
@@ -52,7 +52,7 @@ struct HelperState {
 impl RelayHelper {
     /// Controls the helper at the other end of this stream until it ends, on the relays' thread. The stream is opened on that thread too: otherwise
     /// another thread would have to wake it for everything that arrives.
-    pub fn control<S>(
+    pub fn spawn_control_task<S>(
         &self,
         stream: impl Future<Output = io::Result<S>> + Send + 'static,
     ) -> io::Result<JoinHandle<io::Result<()>>>
@@ -60,7 +60,7 @@ impl RelayHelper {
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
         let helper = self.clone();
-        Ok(thread()?.spawn(async move {
+        Ok(relay_runtime()?.spawn(async move {
             let (opener, _, shared) = multiplex(stream.await?, Mode::Client);
             let work = async {
                 let (read, mut write) = split(opener.open().await?);
@@ -90,10 +90,10 @@ impl RelayHelper {
     }
 
     fn relays(&self) -> MutexGuard<'_, BTreeMap<u16, Arc<LinkState>>> {
-        locked(&self.0.relays)
+        lock_ignoring_poison(&self.0.relays)
     }
 
-    fn changed(&self) {
+    fn notify_changed(&self) {
         self.0.changes.send_modify(|count| *count += 1);
     }
 
@@ -109,14 +109,14 @@ impl RelayHelper {
             port
         };
         let registration = Registration { helper: self.clone(), port };
-        Ok((port, thread()?.spawn(registration.report_changes(Arc::clone(link)))))
+        Ok((port, relay_runtime()?.spawn(registration.report_changes(Arc::clone(link)))))
     }
 
     /// Returns true once the helper has applied all changes so far, false if it is down.
-    pub async fn sync(&self) -> bool {
+    pub async fn wait_until_changes_applied(&self) -> bool {
         let number = self.0.asked.fetch_add(1, Ordering::Relaxed) + 1;
         let mut answered = self.0.answered.subscribe();
-        self.changed();
+        self.notify_changed();
         timeout(SYNC_TIMEOUT, answered.wait_for(|last| *last >= number)).await.is_ok()
     }
 
@@ -128,7 +128,7 @@ impl RelayHelper {
             // Read before the relay states, so that they include every change made before the sync request.
             let sync_number = self.0.asked.load(Ordering::Relaxed);
             let desired: BTreeMap<u16, DesiredRelayState> =
-                self.relays().iter().map(|(port, link)| (*port, DesiredRelayState::of(link))).collect();
+                self.relays().iter().map(|(port, link)| (*port, DesiredRelayState::from_link(link))).collect();
             let gone =
                 sent.keys().filter(|port| !desired.contains_key(port)).map(|port| HelperRequest::Relay(*port, None));
             let new = desired.iter().filter(|(port, now)| sent.get(*port) != Some(*now));
@@ -137,7 +137,7 @@ impl RelayHelper {
             if sync_number > asked {
                 orders.push(HelperRequest::Count(sync_number));
             }
-            messages::send(&mut to, &orders).await?;
+            messages::send_json_lines(&mut to, &orders).await?;
             (sent, asked) = (desired, sync_number);
             if changes.changed().await.is_err() {
                 return Ok(());
@@ -154,7 +154,8 @@ impl RelayHelper {
             match serde_json::from_str(&line)? {
                 HelperReport::Passed(port, reading) => {
                     if let Some(link) = self.relays().get(&port) {
-                        link.counts.set(before.get(&port).map_or(reading, |before| reading.after(before)));
+                        link.counts
+                            .set(before.get(&port).map_or(reading, |before| reading.plus_earlier_totals(before)));
                     }
                 }
                 HelperReport::Counted(number) => drop(self.0.answered.send_replace(number)),
@@ -175,7 +176,7 @@ impl Registration {
         let (mut upstream, mut faults) = (link.upstream.clone(), link.faults.subscribe());
         let (mut answers, mut hung_up) = (link.answers.subscribe(), link.hung_up.subscribe());
         loop {
-            self.helper.changed();
+            self.helper.notify_changed();
             tokio::select! {
                 Ok(()) = upstream.changed() => {}
                 _ = faults.changed() => {}
@@ -189,12 +190,12 @@ impl Registration {
 impl Drop for Registration {
     fn drop(&mut self) {
         self.helper.relays().remove(&self.port);
-        self.helper.changed();
+        self.helper.notify_changed();
     }
 }
 
 impl DesiredRelayState {
-    fn of(link: &LinkState) -> Self {
+    fn from_link(link: &LinkState) -> Self {
         let upstream = link.upstream.borrow().as_ref().map(|dialled| match dialled {
             DialTarget::Tcp(address) | DialTarget::Sidecar(_, address) => RelayUpstream::At(*address),
             // The helper has no Unix sockets of this machine.

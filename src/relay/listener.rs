@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::faults::reset;
+use super::faults::close_with_reset;
 use super::limit_buffers;
 
 const RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -70,7 +70,7 @@ impl FromStr for Subnet {
 impl ListenAddress {
     /// At an address of the loopback, which nothing beyond this machine reaches. The unspecified address means all of this machine's own:
     /// connections by another interface than the loopback aren't accepted.
-    pub fn at(at: SocketAddr) -> Self {
+    pub fn on_loopback(at: SocketAddr) -> Self {
         Self { at, peers: PeerFilter::All, closes_when_down: false }
     }
 
@@ -106,13 +106,13 @@ impl ListenAddress {
 
     /// The same policy at the local address of this connection, with port 0.
     #[must_use]
-    pub fn at_local_addr(self, peer: &TcpStream) -> Self {
+    pub fn with_local_addr_of(self, peer: &TcpStream) -> Self {
         let here = SocketAddr::new(self.at.ip(), 0);
         match peer.local_addr() {
             Ok(at) if self.is_local_only() && !at.ip().is_loopback() => {
                 Self { at: SocketAddr::new(at.ip(), 0), ..self }
             }
-            _ if self.is_local_only() => Self::at(here),
+            _ if self.is_local_only() => Self::on_loopback(here),
             _ => Self { at: here, ..self },
         }
     }
@@ -137,7 +137,7 @@ impl ListenAddress {
     }
 
     /// A socket bound to the address.
-    pub fn socket(&self) -> io::Result<TcpSocket> {
+    pub fn bound_socket(&self) -> io::Result<TcpSocket> {
         let socket = if self.at.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
         socket.set_reuseaddr(true)?;
         // Two sockets share the port: one listens while the upstream is up, the other reserves the port.
@@ -185,7 +185,7 @@ impl Listener {
     pub(super) fn bind(mut listen_address: ListenAddress) -> io::Result<Self> {
         let open = listen(listen_address)?;
         listen_address.at = open.local_addr()?;
-        let reservation = listen_address.reserves_port().then(|| listen_address.socket()).transpose()?;
+        let reservation = listen_address.reserves_port().then(|| listen_address.bound_socket()).transpose()?;
         Ok(Self { listen_address, open: Some(open), _reservation: reservation, connections: JoinSet::new() })
     }
 
@@ -214,13 +214,16 @@ impl Listener {
     }
 
     /// Runs `carry` for each new connection, forever. Cancel-safe: open connections continue.
-    pub(super) async fn accept<F: Future<Output = ()> + Send + 'static>(&mut self, handle: impl Fn(TcpStream) -> F) {
+    pub(super) async fn accept_forever<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        handle: impl Fn(TcpStream) -> F,
+    ) {
         self.reopen().await;
         while let Some(open) = &self.open {
             tokio::select! {
                 accepted = open.accept() => match accepted {
                     // From another machine: rejected and not counted.
-                    Ok((stream, _)) if !self.listen_address.accepts(&stream) => reset(stream),
+                    Ok((stream, _)) if !self.listen_address.accepts(&stream) => close_with_reset(stream),
                     Ok((stream, _)) => drop(self.connections.spawn(handle(stream))),
                     Err(error) => {
                         // Out of file descriptors, most likely. One becomes free when a connection ends; nothing else can be awaited.
@@ -235,7 +238,7 @@ impl Listener {
 }
 
 fn listen(listen_address: ListenAddress) -> io::Result<TcpListener> {
-    let socket = listen_address.socket()?;
+    let socket = listen_address.bound_socket()?;
     // Accepted connections inherit the sizes.
     limit_buffers(&socket)?;
     socket.listen(256)
@@ -248,7 +251,7 @@ mod tests {
 
     #[tokio::test]
     async fn listeners_bind_locally() {
-        let all = ListenAddress::at((Ipv4Addr::UNSPECIFIED, 0).into()).socket().expect("bound");
+        let all = ListenAddress::on_loopback((Ipv4Addr::UNSPECIFIED, 0).into()).bound_socket().expect("bound");
         assert_eq!(all.device().expect("known").as_deref(), Some(&b"lo"[..]));
         let port = all.local_addr().expect("bound").port();
         let listener = all.listen(1).expect("it listens");
@@ -256,7 +259,7 @@ mod tests {
         assert!(came.is_ok() && went.is_ok());
         // A bridge that isn't there yet (RFC 5737: reserved for documentation).
         let late = "203.0.113.0/24".parse().unwrap();
-        assert!(ListenAddress::for_subnet((Ipv4Addr::new(203, 0, 113, 7), 0).into(), late).socket().is_ok());
+        assert!(ListenAddress::for_subnet((Ipv4Addr::new(203, 0, 113, 7), 0).into(), late).bound_socket().is_ok());
     }
 
     #[test]
@@ -283,7 +286,7 @@ mod tests {
 
     /// Which of the source addresses are accepted at this listen address.
     async fn accepted_from(listen_address: ListenAddress, here: Ipv4Addr, from: [Ipv4Addr; 3]) -> [bool; 3] {
-        let socket = listen_address.socket().expect("bound");
+        let socket = listen_address.bound_socket().expect("bound");
         assert_eq!(socket.device().expect("known"), None);
         let port = socket.local_addr().expect("bound").port();
         let listener = socket.listen(2).expect("it listens");
@@ -295,7 +298,7 @@ mod tests {
             let (came, _) = came.expect("it came");
             *accepted = listen_address.accepts(&came);
             assert_eq!(
-                listen_address.at_local_addr(&came).accepts(&came),
+                listen_address.with_local_addr_of(&came).accepts(&came),
                 *accepted || here.is_loopback() && listen_address.is_local_only()
             );
             drop(went.expect("it went"));
@@ -321,7 +324,7 @@ mod tests {
 
     #[tokio::test]
     async fn closed_listener_keeps_its_port() {
-        let listen_address = ListenAddress::at((Ipv4Addr::LOCALHOST, 0).into()).close_when_down();
+        let listen_address = ListenAddress::on_loopback((Ipv4Addr::LOCALHOST, 0).into()).close_when_down();
         let mut listener = Listener::bind(listen_address).expect("bound");
         let address = listener.address();
         listener.close();

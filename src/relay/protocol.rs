@@ -72,7 +72,7 @@ impl MessageCounter {
         let mut messages = 0;
         while !bytes.is_empty() {
             let half = if direction == Direction::Up { &mut self.up } else { &mut self.down };
-            half.framer.body(&mut bytes);
+            half.framer.consume_body(&mut bytes);
             let Some(&first) = bytes.first() else { break };
             match half.phase {
                 FramerPhase::Opaque => return None,
@@ -82,7 +82,7 @@ impl MessageCounter {
                     self.take_encryption_reply(first);
                 }
                 FramerPhase::Start | FramerPhase::Messages => {
-                    if let Some(header) = half.framer.header(&mut bytes, half.phase == FramerPhase::Start) {
+                    if let Some(header) = half.framer.consume_header(&mut bytes, half.phase == FramerPhase::Start) {
                         messages += 1;
                         self.take_header(direction, header);
                     }
@@ -94,8 +94,8 @@ impl MessageCounter {
     }
 
     /// The server's letter: N means that the connection continues unencrypted.
-    fn take_encryption_reply(&mut self, letter: u8) {
-        if matches!(letter, b'N' | b'E') {
+    fn take_encryption_reply(&mut self, reply_byte: u8) {
+        if matches!(reply_byte, b'N' | b'E') {
             self.down.phase = FramerPhase::Messages;
         } else {
             (self.up.phase, self.down.phase) = (FramerPhase::Opaque, FramerPhase::Opaque);

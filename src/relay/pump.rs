@@ -19,7 +19,7 @@ use super::delay::{DelayLine, Segment};
 use super::dial::UpstreamStream;
 use super::faults::{self, RelayFaults};
 use super::protocol::{Direction, MessageCounter};
-use super::{LinkState, locked};
+use super::{LinkState, lock_ignoring_poison};
 
 const CHUNK: usize = 32 * 1024;
 /// A server that answers one connection answers all of them within this time.
@@ -34,11 +34,13 @@ pub(super) async fn copy_bidirectional(
 ) -> io::Result<()> {
     let connection = RelayedConnection { tracker: Mutex::new(MessageCounter::new()), link, hung_up };
     let ((near_in, near_out), (far_in, far_out)) = (downstream.split(), split(upstream));
-    let (up, down) =
-        (connection.pump(Direction::Up, near_in, far_out), connection.pump(Direction::Down, far_in, near_out));
+    let (up, down) = (
+        connection.copy_one_direction(Direction::Up, near_in, far_out),
+        connection.copy_one_direction(Direction::Down, far_in, near_out),
+    );
     tokio::select! {
         done = async { tokio::try_join!(up, down).map(drop) } => done,
-        () = connection.never_answered() => Err(io::ErrorKind::TimedOut.into()),
+        () = connection.wait_until_found_unanswered() => Err(io::ErrorKind::TimedOut.into()),
     }
 }
 
@@ -51,7 +53,7 @@ struct RelayedConnection<'a> {
 
 impl Drop for RelayedConnection<'_> {
     fn drop(&mut self) {
-        if locked(&self.tracker).request_pending {
+        if lock_ignoring_poison(&self.tracker).request_pending {
             self.link.counts.abandon_request();
         }
     }
@@ -59,21 +61,21 @@ impl Drop for RelayedConnection<'_> {
 
 impl RelayedConnection<'_> {
     /// Returns when the upstream answers others but has never answered this connection, though no fault holds the answer back.
-    async fn never_answered(&self) {
+    async fn wait_until_found_unanswered(&self) {
         let mut answers = self.link.answers.subscribe();
         while answers.changed().await.is_ok() {
-            let wait = RESPONSE_TIMEOUT + self.link.faults.borrow().round_trip();
+            let wait = RESPONSE_TIMEOUT + self.link.faults.borrow().round_trip_delay();
             sleep(wait).await;
-            faults::until(&self.link.faults, |now| !now.is_cut()).await;
+            faults::wait_for_faults(&self.link.faults, |now| !now.is_cut()).await;
             // An answer that the cut held back arrives now.
             sleep(wait).await;
-            if !locked(&self.tracker).answered {
+            if !lock_ignoring_poison(&self.tracker).answered {
                 return;
             }
         }
     }
 
-    async fn pump(
+    async fn copy_one_direction(
         &self,
         direction: Direction,
         mut from: impl AsyncRead + Unpin,
@@ -89,17 +91,17 @@ impl RelayedConnection<'_> {
                 _ = faults.changed().await;
                 continue;
             }
-            let (reads, allowed) = (line.has_capacity(now.slow), bucket.available(now.rate, CHUNK));
+            let (reads, allowed) = (line.has_capacity(now.slow), bucket.available_bytes(now.rate, CHUNK));
             tokio::select! {
                 biased;
                 // A cut takes priority: it hides that the other end is gone.
-                _ = faults.changed() => line.retime(own_lane(&faults.borrow()).slow),
+                _ = faults.changed() => line.apply_changed_delay(own_lane(&faults.borrow()).slow),
                 _ = hung_up.changed() => return to.shutdown().await,
                 written = write_when_due(&mut to, &line), if !line.is_empty() => {
                     // The other direction detects the error itself, after delivering what is still in flight.
                     let Ok(count) = written else { return Ok(()) };
-                    if let Some((_, Some(bytes))) = line.next() {
-                        self.count(direction, &bytes[..count]);
+                    if let Some((_, Some(bytes))) = line.peek_next_segment() {
+                        self.record_traffic(direction, &bytes[..count]);
                     }
                     if let Some(Segment::End(end)) = line.advance(count) {
                         end?;
@@ -114,7 +116,7 @@ impl RelayedConnection<'_> {
                         let written = if free { to.write(&chunk[..count]).now_or_never() } else { None };
                         // What wasn't written, for whatever reason, is tried again from the line.
                         let sent = written.and_then(io::Result::ok).unwrap_or(0);
-                        self.count(direction, &chunk[..sent]);
+                        self.record_traffic(direction, &chunk[..sent]);
                         if sent < count {
                             line.push(Segment::Bytes(chunk[sent..count].to_vec()), now.slow);
                         }
@@ -126,15 +128,19 @@ impl RelayedConnection<'_> {
         }
     }
 
-    fn count(&self, direction: Direction, bytes: &[u8]) {
+    fn record_traffic(&self, direction: Direction, bytes: &[u8]) {
         if !bytes.is_empty() {
-            self.link.counts.record(direction, bytes.len(), locked(&self.tracker).observe(direction, bytes));
+            self.link.counts.record(
+                direction,
+                bytes.len(),
+                lock_ignoring_poison(&self.tracker).observe(direction, bytes),
+            );
         }
     }
 }
 
 async fn write_when_due(to: &mut (impl AsyncWrite + Unpin), line: &DelayLine) -> io::Result<usize> {
-    let Some((due, bytes)) = line.next() else { return std::future::pending().await };
+    let Some((due, bytes)) = line.peek_next_segment() else { return std::future::pending().await };
     sleep_until(due).await;
     match bytes {
         Some(bytes) => to.write(bytes).await,

@@ -14,20 +14,25 @@ pub struct SocketEntry {
 }
 
 /// All established connections; none on other systems. The list may miss one while others come and go.
-pub fn established() -> Vec<SocketEntry> {
+pub fn list_established_connections() -> Vec<SocketEntry> {
     let table =
         ["/proc/net/tcp", "/proc/net/tcp6"].map(|file| std::fs::read_to_string(file).unwrap_or_default()).concat();
     let socket = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let [_, local, peer, "01", queues, _, _, _, _, inode, ..] = fields[..] else { return None };
         let unacknowledged = u64::from_str_radix(queues.split_once(':')?.0, 16).ok()?;
-        Some(SocketEntry { local: address(local)?, peer: address(peer)?, unacknowledged, inode: inode.parse().ok()? })
+        Some(SocketEntry {
+            local: parse_proc_net_address(local)?,
+            peer: parse_proc_net_address(peer)?,
+            unacknowledged,
+            inode: inode.parse().ok()?,
+        })
     };
     table.lines().filter_map(socket).collect()
 }
 
 /// An address of /proc/net/tcp: words of 32 bits in this machine's order, and the port, all in hex.
-fn address(text: &str) -> Option<SocketAddr> {
+fn parse_proc_net_address(text: &str) -> Option<SocketAddr> {
     let (ip, port) = text.split_once(':')?;
     let words = (0..ip.len()).step_by(8).filter_map(|at| u32::from_str_radix(ip.get(at..at + 8)?, 16).ok());
     let bytes: Vec<u8> = words.flat_map(u32::to_ne_bytes).collect();

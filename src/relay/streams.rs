@@ -27,9 +27,9 @@ pub struct Opener(mpsc::Sender<oneshot::Sender<Tunnel>>);
 
 impl Opener {
     pub(super) async fn open(&self) -> io::Result<Tunnel> {
-        let (give, given) = oneshot::channel();
-        self.0.send(give).await.map_err(|_| io::ErrorKind::NotConnected)?;
-        given.await.map_err(|_| io::ErrorKind::NotConnected.into())
+        let (tunnel_tx, tunnel_rx) = oneshot::channel();
+        self.0.send(tunnel_tx).await.map_err(|_| io::ErrorKind::NotConnected)?;
+        tunnel_rx.await.map_err(|_| io::ErrorKind::NotConnected.into())
     }
 }
 
@@ -70,25 +70,29 @@ pub(super) fn multiplex<T: AsyncRead + AsyncWrite + Unpin>(
     stream: T,
     mode: Mode,
 ) -> (Opener, mpsc::Receiver<Tunnel>, impl Future<Output = io::Result<()>>) {
-    let (ask, asked) = mpsc::channel(BACKLOG);
-    let (give, given) = mpsc::channel(BACKLOG);
+    let (ask, open_requests) = mpsc::channel(BACKLOG);
+    let (tunnel_tx, tunnel_rx) = mpsc::channel(BACKLOG);
     let stream = BufStream::with_capacity(BUFFER_SIZE, BUFFER_SIZE, stream);
     let mut config = Config::default();
     // One connection above the limit would end them all. The windows grow by what is really read.
     config.set_max_connection_receive_window(None).set_max_num_streams(MAX_STREAMS);
-    (Opener(ask), given, work(Connection::new(stream.compat(), config, mode), asked, give))
+    (
+        Opener(ask),
+        tunnel_rx,
+        drive_multiplexer(Connection::new(stream.compat(), config, mode), open_requests, tunnel_tx),
+    )
 }
 
-async fn work<T: AsyncRead + AsyncWrite + Unpin>(
+async fn drive_multiplexer<T: AsyncRead + AsyncWrite + Unpin>(
     mut connection: Connection<Compat<T>>,
-    mut asked: mpsc::Receiver<oneshot::Sender<Tunnel>>,
-    give: mpsc::Sender<Tunnel>,
+    mut open_requests: mpsc::Receiver<oneshot::Sender<Tunnel>>,
+    tunnel_tx: mpsc::Sender<Tunnel>,
 ) -> io::Result<()> {
     let mut next = None;
     poll_fn(|context| {
         loop {
             if next.is_none()
-                && let Poll::Ready(Some(reply)) = asked.poll_recv(context)
+                && let Poll::Ready(Some(reply)) = open_requests.poll_recv(context)
             {
                 next = Some(reply);
             }
@@ -103,7 +107,7 @@ async fn work<T: AsyncRead + AsyncWrite + Unpin>(
             match connection.poll_next_inbound(context) {
                 Poll::Ready(None) => return Poll::Ready(Ok(())),
                 // Closed at once where too many wait already.
-                Poll::Ready(Some(inbound)) => drop(give.try_send(inbound.map_err(io::Error::other)?.compat())),
+                Poll::Ready(Some(inbound)) => drop(tunnel_tx.try_send(inbound.map_err(io::Error::other)?.compat())),
                 Poll::Pending => return Poll::Pending,
             }
         }

@@ -19,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::listener::{ListenAddress, Listener};
 use super::sockets::{self, SocketEntry};
-use super::{faults, locked};
+use super::{faults, lock_ignoring_poison};
 use crate::exam::WireEvent;
 use crate::exam::evidence::Evidence;
 use crate::model::NodeName;
@@ -85,26 +85,26 @@ impl Taps {
 
     /// What the taps have seen.
     pub fn evidence(&self) -> MutexGuard<'_, Evidence> {
-        locked(&self.evidence)
+        lock_ignoring_poison(&self.evidence)
     }
 
     /// The clock of the evidence, in milliseconds.
-    pub fn now(&self) -> u64 {
+    pub fn now_ms(&self) -> u64 {
         self.started.elapsed().as_millis() as u64
     }
 
     /// The application's end of a connection, while it keeps that open.
-    fn other_end(&self, near: &TcpStream) -> Option<SocketEntry> {
-        let ends = (near.peer_addr().ok()?, near.local_addr().ok()?);
-        let mut last = locked(&self.sockets);
+    fn application_socket(&self, client_stream: &TcpStream) -> Option<SocketEntry> {
+        let ends = (client_stream.peer_addr().ok()?, client_stream.local_addr().ok()?);
+        let mut last = lock_ignoring_poison(&self.sockets);
         last.take_if(|(at, _)| at.elapsed() >= SOCKET_POLL_INTERVAL);
-        let (_, all) = last.get_or_insert_with(|| (Instant::now(), sockets::established()));
+        let (_, all) = last.get_or_insert_with(|| (Instant::now(), sockets::list_established_connections()));
         all.iter().find(|socket| (socket.local, socket.peer) == ends).copied()
     }
 
     /// Opens the tap of this name, where port 0 lets the system choose one. Dropping the handle closes it with all its connections.
-    pub fn tap(self: &Arc<Self>, name: &str, at: SocketAddr) -> io::Result<(SocketAddr, AbortOnDropHandle<()>)> {
-        let listener = Listener::bind(ListenAddress::at(at).close_when_down())?;
+    pub fn open_tap(self: &Arc<Self>, name: &str, at: SocketAddr) -> io::Result<(SocketAddr, AbortOnDropHandle<()>)> {
+        let listener = Listener::bind(ListenAddress::on_loopback(at).close_when_down())?;
         let at = listener.address();
         Ok((at, AbortOnDropHandle::new(tokio::spawn(Arc::clone(self).serve(name.to_owned(), listener)))))
     }
@@ -125,8 +125,8 @@ impl Taps {
                     listener.close();
                     return pending().await;
                 }
-                drop_packets(&listener.reopen().await.into(), is_cut);
-                listener.accept(forward).await;
+                set_packet_dropping(&listener.reopen().await.into(), is_cut);
+                listener.accept_forever(forward).await;
             };
             tokio::select! {
                 biased;
@@ -139,14 +139,14 @@ impl Taps {
 
 /// A socket filter that keeps no byte of any packet needs no privileges, and touches no firewall.
 #[cfg(target_os = "linux")]
-fn drop_packets(socket: &SockRef<'_>, drops: bool) {
+fn set_packet_dropping(socket: &SockRef<'_>, drops: bool) {
     const RETURN: u16 = 0x06;
     let keep_nothing = [socket2::SockFilter::new(RETURN, 0, 0, 0)];
     drop(if drops { socket.attach_filter(&keep_nothing) } else { socket.detach_filter() });
 }
 
 #[cfg(not(target_os = "linux"))]
-fn drop_packets(_: &SockRef<'_>, _: bool) {}
+fn set_packet_dropping(_: &SockRef<'_>, _: bool) {}
 
 struct TapConnection {
     taps: Arc<Taps>,
@@ -165,40 +165,40 @@ impl TapConnection {
     fn record(&self, seen: Vec<WireEvent>) {
         let mut evidence = self.taps.evidence();
         for seen in seen {
-            evidence.record(self.taps.now(), self.number, &self.node, seen);
+            evidence.record_wire_event(self.taps.now_ms(), self.number, &self.node, seen);
         }
     }
 
-    async fn until(&self, holds: impl Fn(&TapNetwork) -> bool) {
-        drop(self.taps.network.subscribe().wait_for(holds).await);
+    async fn wait_for_network(&self, condition: impl Fn(&TapNetwork) -> bool) {
+        drop(self.taps.network.subscribe().wait_for(condition).await);
     }
 
-    async fn forward(self, mut near: TcpStream) {
+    async fn forward(self, mut client_stream: TcpStream) {
         self.record(vec![WireEvent::Opened]);
         let is_cut = |network: &TapNetwork| network.cut.as_ref() == Some(&self.node);
         tokio::select! {
-            _ = self.copy_bidirectional(&mut near) => {}
-            () = self.until(is_cut) => {}
+            _ = self.copy_bidirectional(&mut client_stream) => {}
+            () = self.wait_for_network(is_cut) => {}
         }
-        let ended = locked(&self.conversation).end();
+        let ended = lock_ignoring_poison(&self.conversation).on_connection_closed();
         self.record(ended);
         if is_cut(&self.taps.network.borrow()) {
-            drop_packets(&(&near).into(), true);
+            set_packet_dropping(&(&client_stream).into(), true);
             tokio::select! {
-                () = self.watch_application(&near) => {}
-                () = self.until(|network| !is_cut(network)) => {}
+                () = self.wait_for_application_close(&client_stream) => {}
+                () = self.wait_for_network(|network| !is_cut(network)) => {}
             }
-            drop_packets(&(&near).into(), false);
-            faults::reset(near);
+            set_packet_dropping(&(&client_stream).into(), false);
+            faults::close_with_reset(client_stream);
         }
         self.record(vec![WireEvent::Closed]);
     }
 
     /// No packets arrive during a cut, but the application's socket is on this machine. Returns when the application closes it.
-    async fn watch_application(&self, near: &TcpStream) {
+    async fn wait_for_application_close(&self, client_stream: &TcpStream) {
         let mut missed = 0;
         while missed < 3 {
-            let socket = self.taps.other_end(near);
+            let socket = self.taps.application_socket(client_stream);
             missed = if socket.is_some() { 0 } else { missed + 1 };
             if socket.is_some_and(|socket| socket.unacknowledged > 0) {
                 self.record(vec![WireEvent::RequestSent]);
@@ -207,15 +207,15 @@ impl TapConnection {
         }
     }
 
-    async fn copy_bidirectional(&self, near: &mut TcpStream) -> io::Result<()> {
+    async fn copy_bidirectional(&self, client_stream: &mut TcpStream) -> io::Result<()> {
         let address = self.taps.network.borrow().nodes.get(&self.node).copied().ok_or(io::ErrorKind::NotFound)?;
         let mut far = TcpStream::connect(address).await?;
-        near.set_nodelay(true).and(far.set_nodelay(true))?;
-        let ((mut requests, mut to_program), (mut responses, mut to_server)) = (near.split(), far.split());
+        client_stream.set_nodelay(true).and(far.set_nodelay(true))?;
+        let ((mut requests, mut to_program), (mut responses, mut to_server)) = (client_stream.split(), far.split());
         let up = async {
             let mut chunk = vec![0; CHUNK];
             while let count @ 1.. = requests.read(&mut chunk).await? {
-                let seen = locked(&self.conversation).on_client_bytes(&chunk[..count]);
+                let seen = lock_ignoring_poison(&self.conversation).on_client_bytes(&chunk[..count]);
                 self.record(seen);
                 // The server's final messages may still be in flight.
                 drop(to_server.write_all(&chunk[..count]).await);
@@ -225,13 +225,13 @@ impl TapConnection {
         let down = async {
             let mut chunk = vec![0; CHUNK];
             while let count @ 1.. = responses.read(&mut chunk).await? {
-                let seen = locked(&self.conversation).on_server_bytes(&chunk[..count]);
+                let seen = lock_ignoring_poison(&self.conversation).on_server_bytes(&chunk[..count]);
                 match self.trigger_trap(seen) {
                     None => {}
-                    Some(Trap::CutAfterCommit) => drop_packets(&to_program.as_ref().into(), true),
-                    Some(Trap::HoldTransaction) => self.until(|network| !network.holds).await,
+                    Some(Trap::CutAfterCommit) => set_packet_dropping(&to_program.as_ref().into(), true),
+                    Some(Trap::HoldTransaction) => self.wait_for_network(|network| !network.holds).await,
                     Some(Trap::LoseCommit | Trap::LoseInsert) => {
-                        self.until(|network| !network.holds).await;
+                        self.wait_for_network(|network| !network.holds).await;
                         break;
                     }
                 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::locked;
+use super::lock_ignoring_poison;
 
 /// What an idle link may pass at once: this many seconds' worth, but at least a protocol message or two.
 const BURST: f64 = 0.02;
@@ -25,10 +25,10 @@ impl Default for TokenBucket {
 
 impl TokenBucket {
     /// How many bytes may be read now, at most `most`. The error is the time to ask again.
-    pub(super) fn available(&self, rate: Option<u64>, max: usize) -> Result<usize, Instant> {
-        let Some(rate) = rate else { return Ok(max) };
+    pub(super) fn available_bytes(&self, bytes_per_second: Option<u64>, max: usize) -> Result<usize, Instant> {
+        let Some(rate) = bytes_per_second else { return Ok(max) };
         let rate = rate as f64;
-        let (tokens, counted) = &mut *locked(&self.0);
+        let (tokens, counted) = &mut *lock_ignoring_poison(&self.0);
         let (now, capacity) = (Instant::now(), (rate * BURST).max(MIN_BURST));
         *tokens = (*tokens + now.duration_since(*counted).as_secs_f64() * rate).min(capacity);
         *counted = now;
@@ -40,9 +40,9 @@ impl TokenBucket {
     }
 
     /// Pays for bytes that were read. Several connections may have been allowed the same tokens: then the next read waits longer.
-    pub(super) fn consume(&self, rate: Option<u64>, bytes: usize) {
-        if rate.is_some() {
-            locked(&self.0).0 -= bytes as f64;
+    pub(super) fn consume(&self, bytes_per_second: Option<u64>, bytes: usize) {
+        if bytes_per_second.is_some() {
+            lock_ignoring_poison(&self.0).0 -= bytes as f64;
         }
     }
 }
@@ -56,7 +56,7 @@ mod tests {
         for rate in [50_u64, 1_000, 64_000, 10_000_000] {
             let (bucket, started, mut passed) = (TokenBucket::default(), Instant::now(), 0);
             while started.elapsed() < Duration::from_secs(20) {
-                match bucket.available(Some(rate), 32 * 1024) {
+                match bucket.available_bytes(Some(rate), 32 * 1024) {
                     Ok(bytes) => {
                         bucket.consume(Some(rate), bytes);
                         passed += bytes;
@@ -67,6 +67,6 @@ mod tests {
             let share = passed as f64 / (rate as f64 * 20.0);
             assert!((0.9..=1.3).contains(&share), "{rate} B/s: {share} of it");
         }
-        assert_eq!(TokenBucket::default().available(None, 77), Ok(77));
+        assert_eq!(TokenBucket::default().available_bytes(None, 77), Ok(77));
     }
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::plural;
+use crate::model::basics::text::count_with_noun;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ChaosReport {
@@ -77,7 +77,7 @@ pub struct ActionReport {
 
 impl RoundReport {
     /// The round in a line.
-    pub fn line(&self) -> String {
+    pub fn summary_line(&self) -> String {
         let describe = |a: &ActionReport| match a.outcome.as_str() {
             "done" => a.command.clone(),
             outcome => format!("{} ({outcome})", a.command),
@@ -114,9 +114,9 @@ impl ChaosReport {
         format!(
             "seed {}: {}, {}, {} with a rebuild, recovered within {:.2} s: {}",
             self.seed,
-            plural(self.rounds.len() as u64, "round"),
-            plural(actions as u64, "command"),
-            plural(rebuilt as u64, "round"),
+            count_with_noun(self.rounds.len() as u64, "round"),
+            count_with_noun(actions as u64, "command"),
+            count_with_noun(rebuilt as u64, "round"),
             slowest as f64 / 1e3,
             if self.failure.is_some() { "failed" } else { "passed" }
         )

@@ -55,11 +55,11 @@ impl Chart {
         Self { title, series, scale, end: seconds(end).max(1.0), top }
     }
 
-    fn x(&self, seconds: f64) -> f64 {
+    fn x_coordinate(&self, seconds: f64) -> f64 {
         LEFT + (RIGHT - LEFT) * (seconds / self.end).clamp(0.0, 1.0)
     }
 
-    fn y(&self, value: f64) -> f64 {
+    fn y_coordinate(&self, value: f64) -> f64 {
         let part = match self.scale {
             Scale::Linear => value / self.top,
             Scale::Log(least) => (value.max(least) / least).log10() / (self.top / least).log10(),
@@ -67,7 +67,7 @@ impl Chart {
         BOTTOM - (BOTTOM - TOP) * part.clamp(0.0, 1.0)
     }
 
-    fn ticks(&self) -> Vec<f64> {
+    fn y_axis_ticks(&self) -> Vec<f64> {
         match self.scale {
             Scale::Linear => (0..=4).map(|n| self.top * f64::from(n) / 4.0).collect(),
             Scale::Log(least) => {
@@ -78,67 +78,80 @@ impl Chart {
     }
 
     /// `unit` writes a value with its unit.
-    pub(super) fn draw(&self, page: &mut Markup, unit: fn(f64) -> String, faults: &[FaultSpan]) {
+    pub(super) fn draw(&self, page: &mut Markup, format_value: fn(f64) -> String, faults: &[FaultSpan]) {
         let (namespace, area) = ("http://www.w3.org/2000/svg", format!("0 0 {WIDTH} {HEIGHT}"));
         page.open("figure", &[]);
         page.open("svg", &[("xmlns", &namespace), ("viewBox", &area), ("role", &"img"), ("aria-label", &self.title)]);
         for fault in faults {
-            self.band(page, fault);
+            self.draw_fault_band(page, fault);
         }
-        self.grid(page, unit);
-        self.lines(page);
-        self.legend(page);
-        page.close().leaf("figcaption", &[], self.title).close();
+        self.draw_grid(page, format_value);
+        self.draw_series_lines(page);
+        self.draw_legend(page);
+        page.close().text_element("figcaption", &[], self.title).close();
     }
 
-    fn band(&self, page: &mut Markup, fault: &FaultSpan) {
-        let (from, to) = (self.x(seconds(fault.from)), self.x(fault.to.map_or(self.end, seconds)));
+    fn draw_fault_band(&self, page: &mut Markup, fault: &FaultSpan) {
+        let (from, to) =
+            (self.x_coordinate(seconds(fault.from)), self.x_coordinate(fault.to.map_or(self.end, seconds)));
         let (x, width, height) = (format!("{from:.1}"), format!("{:.1}", (to - from).max(1.5)), BOTTOM - TOP);
         page.open("rect", &[("class", &"fault"), ("x", &x), ("y", &TOP), ("width", &width), ("height", &height)]);
-        page.leaf("title", &[], &fault.what).close();
+        page.text_element("title", &[], &fault.what).close();
     }
 
-    fn grid(&self, page: &mut Markup, unit: fn(f64) -> String) {
-        for value in self.ticks() {
-            let y = format!("{:.1}", self.y(value));
-            page.empty("line", &[("class", &"grid"), ("x1", &LEFT), ("x2", &RIGHT), ("y1", &y), ("y2", &y)]);
-            let below = format!("{:.1}", self.y(value) + 4.0);
-            page.leaf("text", &[("x", &(LEFT - 6.0)), ("y", &below), ("text-anchor", &"end")], &unit(value));
+    fn draw_grid(&self, page: &mut Markup, format_value: fn(f64) -> String) {
+        for value in self.y_axis_ticks() {
+            let y = format!("{:.1}", self.y_coordinate(value));
+            page.empty_element("line", &[("class", &"grid"), ("x1", &LEFT), ("x2", &RIGHT), ("y1", &y), ("y2", &y)]);
+            let below = format!("{:.1}", self.y_coordinate(value) + 4.0);
+            page.text_element(
+                "text",
+                &[("x", &(LEFT - 6.0)), ("y", &below), ("text-anchor", &"end")],
+                &format_value(value),
+            );
         }
         for n in 0..=6 {
             let seconds = self.end * f64::from(n) / 6.0;
-            let (x, y) = (format!("{:.1}", self.x(seconds)), BOTTOM + 18.0);
+            let (x, y) = (format!("{:.1}", self.x_coordinate(seconds)), BOTTOM + 18.0);
             // Centred, the last one would not fit into the picture.
             let anchor = if n == 6 { "end" } else { "middle" };
-            page.leaf("text", &[("x", &x), ("y", &y), ("text-anchor", &anchor)], &time_label(seconds, self.end));
+            page.text_element(
+                "text",
+                &[("x", &x), ("y", &y), ("text-anchor", &anchor)],
+                &time_label(seconds, self.end),
+            );
         }
     }
 
     /// A line breaks where a value is missing.
-    fn lines(&self, page: &mut Markup) {
-        let coordinates =
-            |&(at, value): &(Stamp, Option<f64>)| Some(format!("{:.1},{:.1}", self.x(seconds(at)), self.y(value?)));
+    fn draw_series_lines(&self, page: &mut Markup) {
+        let coordinates = |&(at, value): &(Stamp, Option<f64>)| {
+            Some(format!("{:.1},{:.1}", self.x_coordinate(seconds(at)), self.y_coordinate(value?)))
+        };
         for (n, series) in self.series.iter().enumerate() {
             for piece in series.points.split(|(_, value)| value.is_none()).filter(|piece| !piece.is_empty()) {
                 let points: Vec<String> = piece.iter().filter_map(coordinates).collect();
-                page.empty("polyline", &[("class", &format!("line s{}", n % 6)), ("points", &points.join(" "))]);
+                page.empty_element(
+                    "polyline",
+                    &[("class", &format!("line s{}", n % 6)), ("points", &points.join(" "))],
+                );
             }
         }
     }
 
-    fn legend(&self, page: &mut Markup) {
+    fn draw_legend(&self, page: &mut Markup) {
         let mut x = LEFT;
         for (n, series) in self.series.iter().enumerate() {
             let (to, class) = (x + 22.0, format!("line s{}", n % 6));
-            page.empty("line", &[("class", &class), ("x1", &x), ("x2", &to), ("y1", &14), ("y2", &14)]);
-            page.leaf("text", &[("x", &(to + 5.0)), ("y", &18)], &series.name);
+            page.empty_element("line", &[("class", &class), ("x1", &x), ("x2", &to), ("y1", &14), ("y2", &14)]);
+            page.text_element("text", &[("x", &(to + 5.0)), ("y", &18)], &series.name);
             x = to + 24.0 + 7.5 * series.name.chars().count() as f64;
         }
     }
 }
 
-fn time_label(seconds: f64, end: f64) -> String {
-    match end {
+fn time_label(seconds: f64, axis_end_seconds: f64) -> String {
+    match axis_end_seconds {
         0.0..20.0 => format!("{seconds:.1} s"),
         20.0..300.0 => format!("{seconds:.0} s"),
         _ => format!("{}:{:02} min", seconds as u64 / 60, seconds as u64 % 60),

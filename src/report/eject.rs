@@ -1,7 +1,7 @@
 //! A cluster as plain files that run without replab: for Docker Compose, with short scripts that say what they do.
 
 use crate::model::NodeName;
-use crate::model::basics::text::conf_value;
+use crate::model::basics::text::quote_conf_value;
 use crate::model::nodes::limits::ORIGINS;
 use crate::model::nodes::snapshot::ClusterSnapshot;
 use crate::model::nodes::topology::{NodePlan, Topology};
@@ -10,7 +10,7 @@ use crate::model::nodes::topology::{NodePlan, Topology};
 const PORT: usize = 15_432;
 /// Where the volume is mounted, whatever the image's version. The data is in a directory below it, which a finished base backup can replace.
 const VOLUME: &str = "/data";
-/// PostgreSQL's defaults for the limits of [`Topology::needs`], in its order.
+/// PostgreSQL's defaults for the limits of [`Topology::required_limits`], in its order.
 const DEFAULT_LIMITS: [u64; 5] = [10, 10, 10, 4, 8];
 /// Added to each limit: base backups and first copies of tables need senders, slots and workers, too.
 const SPARE: u64 = 2;
@@ -48,7 +48,7 @@ impl EjectPlan<'_> {
         !self.topology().subscriptions.is_empty()
     }
 
-    fn has_settings(&self, node: &NodePlan) -> bool {
+    fn needs_settings_file(&self, node: &NodePlan) -> bool {
         node.upstream.is_none() || self.cluster.node_settings.contains_key(&node.name)
     }
 
@@ -60,28 +60,30 @@ impl EjectPlan<'_> {
             self.project
         );
         let mut files = vec![
-            file("compose.yaml", 0o644, self.compose()),
+            file("compose.yaml", 0o644, self.render_compose_file()),
             file(".env", 0o600, secrets),
             file("primary.sh", 0o755, include_str!("../../assets/eject/primary.sh").to_owned()),
             file("start.sh", 0o755, include_str!("../../assets/eject/start.sh").to_owned()),
-            file("README.md", 0o644, self.readme()),
+            file("README.md", 0o644, self.render_readme()),
         ];
-        let with_settings = self.topology().nodes.iter().filter(|node| self.has_settings(node));
-        files.extend(with_settings.map(|node| file(&format!("{}.conf", node.name), 0o644, self.settings(node))));
+        let with_settings = self.topology().nodes.iter().filter(|node| self.needs_settings_file(node));
+        files.extend(
+            with_settings.map(|node| file(&format!("{}.conf", node.name), 0o644, self.render_node_settings(node))),
+        );
         if self.has_subscriptions() {
-            files.push(file("subscribe.sh", 0o755, self.subscribe()));
+            files.push(file("subscribe.sh", 0o755, self.subscribe_script_lines()));
         }
         files
     }
 
-    fn settings(&self, node: &NodePlan) -> String {
+    fn render_node_settings(&self, node: &NodePlan) -> String {
         let mut text = format!("\n# {}: what differs from PostgreSQL's defaults.\n", node.name);
-        let mut line = |name: &str, value: &str| text += &format!("{name} = {}\n", conf_value(value));
+        let mut line = |name: &str, value: &str| text += &format!("{name} = {}\n", quote_conf_value(value));
         if node.upstream.is_none() {
             if self.has_subscriptions() {
                 line("wal_level", "logical");
                 let known = |name: &str| name != ORIGINS || self.major >= 18;
-                for ((name, need), default) in self.topology().needs().into_iter().zip(DEFAULT_LIMITS) {
+                for ((name, need), default) in self.topology().required_limits().into_iter().zip(DEFAULT_LIMITS) {
                     if need + SPARE > default && known(name) {
                         line(name, &(need + SPARE).to_string());
                     }
@@ -98,7 +100,7 @@ impl EjectPlan<'_> {
         text
     }
 
-    fn compose(&self) -> String {
+    fn render_compose_file(&self) -> String {
         let mut text =
             format!("# PostgreSQL {} as replab had it. README.md explains how to start.\nservices:\n", self.major);
         for (number, node) in self.topology().nodes.iter().enumerate() {
@@ -119,7 +121,7 @@ impl EjectPlan<'_> {
             if upstream.is_none() {
                 text += "      - ./primary.sh:/docker-entrypoint-initdb.d/primary.sh:ro,z\n";
             }
-            if self.has_settings(node) {
+            if self.needs_settings_file(node) {
                 text += &format!("      - ./{name}.conf:/setup/settings.conf:ro,z\n");
             }
             // By TCP: while a new server is set up, it answers only on its Unix socket.
@@ -142,18 +144,18 @@ impl EjectPlan<'_> {
     fn subscription_pairs(&self) -> impl Iterator<Item = (&NodeName, &NodeName, &'static str)> {
         self.topology().subscriptions.iter().filter_map(|subscription| {
             let [from, to] = [&subscription.from, &subscription.to].map(|group| self.topology().primary_of(group));
-            Some((from?, to?, subscription.origin()))
+            Some((from?, to?, subscription.origin_option()))
         })
     }
 
-    fn subscribe(&self) -> String {
+    fn subscribe_script_lines(&self) -> String {
         let publish = self.topology().primaries().map(|name| format!("publish {name}\n"));
         let subscribe = self.subscription_pairs().map(|(from, to, origin)| format!("subscribe {from} {to} {origin}\n"));
         include_str!("../../assets/eject/subscribe.sh").to_owned() + &publish.chain(subscribe).collect::<String>()
     }
 
     /// How to add a table later: a subscription ignores it until it is refreshed.
-    fn new_table(&self) -> String {
+    fn add_table_instructions(&self) -> String {
         let psql = |node: &NodeName, sql: &str| format!("    docker compose exec {node} psql -U postgres{sql}\n");
         let mut text = "\n## A new table\n\nCreate it on every primary, and refresh the subscriptions, before the first row is written:\n\n".to_owned();
         let primaries: Vec<&NodeName> = self.topology().primaries().collect();
@@ -173,7 +175,7 @@ impl EjectPlan<'_> {
         text
     }
 
-    fn readme(&self) -> String {
+    fn render_readme(&self) -> String {
         let first = self.topology().primary().map_or("p", |name| name.as_str());
         let mut text = format!(
             "# Your cluster\n\nPostgreSQL {}, with Docker Compose. replab is not needed.\n\n    docker compose up -d        # or docker-compose up -d\n",
@@ -205,7 +207,7 @@ impl EjectPlan<'_> {
         }
         if self.has_subscriptions() {
             text += "\nSubscriptions don't follow a promotion: recreate them.\n";
-            text += &self.new_table();
+            text += &self.add_table_instructions();
         }
         text
     }
@@ -231,7 +233,7 @@ mod tests {
             readme.contains("exec b psql -U postgres -c 'ALTER SUBSCRIPTION a_to_b REFRESH PUBLICATION WITH "),
             "{readme}"
         );
-        assert!(!text_of(Topology::primary_with(1), 18, "README.md").contains("PUBLICATION"));
+        assert!(!text_of(Topology::primary_with_standbys(1), 18, "README.md").contains("PUBLICATION"));
     }
 
     #[test]

@@ -7,11 +7,11 @@ use crate::exam::{ExamReport, TrialReport};
 use crate::model::lab::journal::Tone;
 use crate::model::work::exam::Grade;
 
-/// The heads of the columns of [`cells`].
+/// The heads of the columns of [`trial_row_cells`].
 pub const HEAD: [&str; 5] = ["trial", "result", "outage", "recovery time", "errors"];
 
 /// A trial's row in the table.
-pub fn cells(report: &TrialReport) -> [String; 5] {
+pub fn trial_row_cells(report: &TrialReport) -> [String; 5] {
     let seconds = |ms: u64| format!("{:.1} s", ms as f64 / 1e3);
     let metrics = &report.metrics;
     let errors: Vec<String> = metrics.errors.iter().map(|(state, count)| format!("{state} ({count})")).collect();
@@ -22,21 +22,21 @@ pub fn cells(report: &TrialReport) -> [String; 5] {
 
 /// How many trials were passed, failed and skipped.
 pub fn summary(report: &ExamReport) -> String {
-    let counts =
-        [Grade::Passed, Grade::Failed, Grade::Skipped].map(|grade| format!("{} {}", report.count(grade), grade.word()));
+    let counts = [Grade::Passed, Grade::Failed, Grade::Skipped]
+        .map(|grade| format!("{} {}", report.count_trials_with_grade(grade), grade.word()));
     format!("{} (seed {}, PostgreSQL {})", counts.join(", "), report.seed, report.postgres)
 }
 
 /// The report in this format.
-pub fn text(report: &ExamReport, form: ReportFormat) -> String {
+pub fn render_exam_report(report: &ExamReport, form: ReportFormat) -> String {
     match form {
         ReportFormat::Json => format!("{:#}\n", serde_json::json!(report)),
         ReportFormat::Junit => junit_page(report),
-        ReportFormat::Markdown => markdown::page(&build_document(report)),
+        ReportFormat::Markdown => markdown::render_page(&build_document(report)),
         ReportFormat::Html => {
             let sheet = build_document(report);
             let mut page = html::start_page(&sheet, "");
-            html::table(&mut page, &sheet.sections[0]);
+            html::write_section_table(&mut page, &sheet.sections[0]);
             page.finish()
         }
     }
@@ -45,10 +45,10 @@ pub fn text(report: &ExamReport, form: ReportFormat) -> String {
 fn build_document(report: &ExamReport) -> ReportDocument {
     let row = |trial: &TrialReport| {
         let words = [trial.trial.description().to_owned(), format!("{} {}", trial.why, trial.advice)];
-        ReportRow::new(trial.grade.tone(), cells(trial).into_iter().chain(words))
+        ReportRow::new(trial.grade.tone(), trial_row_cells(trial).into_iter().chain(words))
     };
     let head = [&HEAD[..], &["what happens", "why"]].concat();
-    let is_good = report.error.is_none() && report.count(Grade::Failed) == 0;
+    let is_good = report.error.is_none() && report.count_trials_with_grade(Grade::Failed) == 0;
     ReportDocument {
         title: format!("Exam of {}", report.program),
         verdict: (if is_good { Tone::Good } else { Tone::Bad }, summary(report)),

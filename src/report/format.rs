@@ -35,9 +35,9 @@ impl ReportFormat {
     pub fn render(self, report: &Report, lab: &Lab) -> String {
         match self {
             Self::Json => report.json(),
-            Self::Junit => junit::page(report, lab),
-            Self::Markdown => markdown::page(&sections::build(report, lab)),
-            Self::Html => html::page(report, lab, None),
+            Self::Junit => junit::render_xml(report, lab),
+            Self::Markdown => markdown::render_page(&sections::build_document(report, lab)),
+            Self::Html => html::render_page(report, lab, None),
         }
     }
 }

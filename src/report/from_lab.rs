@@ -17,7 +17,7 @@ const VERDICTS: [&str; 3] = ["sound", "unknown", "broken"];
 
 impl Report {
     /// The report of one group.
-    pub fn of(model: Model) -> Self {
+    pub fn from_group(model: Model) -> Self {
         let LedgerCounts { tried, acked, acked_with_warning, failed, unknown, .. } = model.ledger.counts();
         let mut report = Self {
             report_version: VERSION,
@@ -28,22 +28,22 @@ impl Report {
             bring_up_ms: model.shared.bring_up_ms,
             postgres: model.shared.postgres.clone(),
             runtime: model.shared.runtime.clone(),
-            acked_ids: ledger::or(&model.ledger.acked, &model.ledger.warned),
+            acked_ids: ledger::ids_union(&model.ledger.acked, &model.ledger.warned),
             unknown_ids: model.ledger.unknown.clone(),
-            faults: model.fault_log.iter().map(fault).collect(),
-            timelines: model.timelines.iter().map(|one| timeline(one, &model.timelines)).collect(),
-            handovers: model.handovers.iter().map(handover).collect(),
-            rejoins: model.rejoins.iter().map(rejoin).collect(),
+            faults: model.fault_log.iter().map(fault_report).collect(),
+            timelines: model.timelines.iter().map(|one| timeline_report(one, &model.timelines)).collect(),
+            handovers: model.handovers.iter().map(handover_report).collect(),
+            rejoins: model.rejoins.iter().map(rejoin_report).collect(),
             measured: model.shared.comparisons.clone(),
             group: model.group_name.as_ref().map(ToString::to_string),
             error: model.abort_reason().map(str::to_owned),
             ..Self::default()
         };
         if let Some(script) = model.shared.lesson() {
-            let (passed, failed) = script.tally();
+            let (passed, failed) = script.passed_and_failed_counts();
             report.scenario = Some(script.name.clone());
             report.expectations = ExpectationTotals { passed, failed };
-            report.steps = script.steps.iter().zip(&script.results).map(step).collect();
+            report.steps = script.steps.iter().zip(&script.results).map(step_report).collect();
         }
         if let Some(read) = &model.verification {
             report.verdict = read.verdict.word().into();
@@ -51,23 +51,24 @@ impl Report {
             (report.writes.lost, report.lost_ids) = (read.lost, read.lost_ids.clone());
             (report.writes.stranded, report.stranded_ids) = (read.stranded, read.stranded_ids.clone());
             report.read_at_ms = Some(read.at.0 / 1_000);
-            report.nodes = read.nodes.iter().map(node).collect();
-            report.sides = read.sides.iter().map(side).collect();
+            report.nodes = read.nodes.iter().map(node_report).collect();
+            report.sides = read.sides.iter().map(split_brain_side_report).collect();
         }
         report
     }
 
     /// The report of a lab as it stands.
     pub fn from_lab(lab: &Lab) -> Self {
-        let first = Self::of(lab.first());
-        if lab.count() == 1 {
+        let first = Self::from_group(lab.first_group());
+        if lab.group_count() == 1 {
             return first;
         }
         // The tables of `compare` belong to the whole lab.
-        let groups: Vec<Self> = lab.iter().map(|model| Self { measured: Vec::new(), ..Self::of(model) }).collect();
+        let groups: Vec<Self> =
+            lab.iter().map(|model| Self { measured: Vec::new(), ..Self::from_group(model) }).collect();
         let worst =
             groups.iter().map(|r| r.verdict.as_str()).max_by_key(|word| VERDICTS.iter().position(|w| w == word));
-        let losses = groups.iter().filter(|r| !r.losses.is_empty()).map(|r| with_group(r, &r.losses));
+        let losses = groups.iter().filter(|r| !r.losses.is_empty()).map(|r| prefix_with_group(r, &r.losses));
         let mut faults = concat_groups(&groups, |r| &r.faults);
         faults.sort_by(|a, b| (a.from_ms, &a.what).cmp(&(b.from_ms, &b.what)));
         faults.dedup();
@@ -75,7 +76,7 @@ impl Report {
         handovers.sort_by(|a, b| (&a.old, &a.new).cmp(&(&b.old, &b.new)));
         Self {
             verdict: worst.unwrap_or_default().to_owned(),
-            findings: groups.iter().flat_map(|r| r.findings.iter().map(|text| with_group(r, text))).collect(),
+            findings: groups.iter().flat_map(|r| r.findings.iter().map(|text| prefix_with_group(r, text))).collect(),
             losses: losses.collect::<Vec<_>>().join("; "),
             writes: groups.iter().map(|r| r.writes).fold(WriteTotals::default(), sum),
             error: groups.iter().find_map(|r| r.error.clone()),
@@ -96,12 +97,12 @@ impl Report {
     }
 }
 
-fn with_group(report: &Report, text: &str) -> String {
+fn prefix_with_group(report: &Report, text: &str) -> String {
     format!("{}: {text}", report.group.as_deref().unwrap_or_default())
 }
 
-fn concat_groups<T: Clone>(groups: &[Report], part: fn(&Report) -> &Vec<T>) -> Vec<T> {
-    groups.iter().flat_map(part).cloned().collect()
+fn concat_groups<T: Clone>(groups: &[Report], field_of: fn(&Report) -> &Vec<T>) -> Vec<T> {
+    groups.iter().flat_map(field_of).cloned().collect()
 }
 
 fn sum(a: WriteTotals, b: WriteTotals) -> WriteTotals {
@@ -116,17 +117,17 @@ fn sum(a: WriteTotals, b: WriteTotals) -> WriteTotals {
     }
 }
 
-fn step((step, result): (&Step, &StepResult)) -> StepReport {
-    let (name, kind) = (step.name.clone(), step.word().to_owned());
+fn step_report((step, result): (&Step, &StepResult)) -> StepReport {
+    let (name, kind) = (step.name.clone(), step.kind_name().to_owned());
     StepReport { name, kind, ok: result.ok, ms: result.ms, detail: result.detail.clone() }
 }
 
-fn fault(span: &FaultSpan) -> FaultReport {
+fn fault_report(span: &FaultSpan) -> FaultReport {
     let (from_ms, to_ms) = (span.from.0 / 1_000, span.to.map(|at| at.0 / 1_000));
     FaultReport { kind: span.kind.clone(), what: span.what.clone(), from_ms, to_ms }
 }
 
-fn timeline(t: &Timeline, all: &[Timeline]) -> TimelineReport {
+fn timeline_report(t: &Timeline, all: &[Timeline]) -> TimelineReport {
     TimelineReport {
         id: t.id,
         parent: t.parent,
@@ -137,7 +138,7 @@ fn timeline(t: &Timeline, all: &[Timeline]) -> TimelineReport {
     }
 }
 
-fn handover(h: &Handover) -> HandoverReport {
+fn handover_report(h: &Handover) -> HandoverReport {
     let (kind, cause, from) = match h.kind {
         HandoverKind::Switchover => ("switchover", "asked for", "order"),
         HandoverKind::Failover(cause) => {
@@ -155,7 +156,7 @@ fn handover(h: &Handover) -> HandoverReport {
     }
 }
 
-fn rejoin((at, node, how): &(Stamp, NodeName, Rejoined)) -> RejoinReport {
+fn rejoin_report((at, node, how): &(Stamp, NodeName, Rejoined)) -> RejoinReport {
     RejoinReport {
         node: node.to_string(),
         at_ms: at.0 / 1_000,
@@ -167,11 +168,11 @@ fn rejoin((at, node, how): &(Stamp, NodeName, Rejoined)) -> RejoinReport {
     }
 }
 
-fn node((node, tally): (&NodeName, &NodeTally)) -> NodeReport {
+fn node_report((node, tally): (&NodeName, &NodeTally)) -> NodeReport {
     let NodeTally { rows, present, missing, unreadable, .. } = tally.clone();
     NodeReport { node: node.to_string(), rows, present, missing, unreadable }
 }
 
-fn side((node, side): (&NodeName, &SplitBrainSide)) -> SideReport {
+fn split_brain_side_report((node, side): (&NodeName, &SplitBrainSide)) -> SideReport {
     SideReport { node: node.to_string(), only: side.only.clone(), lost_if_it_loses: side.acked_only }
 }

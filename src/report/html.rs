@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::basics::text::size;
+use crate::model::basics::text::format_bytes;
 use crate::model::lab::journal::Tone;
 use crate::model::work::history::ChartPoint;
 use crate::model::{Lab, Model, NodeName};
@@ -39,16 +39,16 @@ const SHORT: usize = 16;
 const FOLDED: [&str; 2] = ["Steps and expectations", "What happened"];
 
 /// The last argument is the player of the lab's recording, with its style sheet.
-pub(crate) fn page(report: &Report, lab: &Lab, playback: Option<(Markup, &'static str)>) -> String {
-    let sheet = sections::build(report, lab);
+pub(crate) fn render_page(report: &Report, lab: &Lab, playback: Option<(Markup, &'static str)>) -> String {
+    let sheet = sections::build_document(report, lab);
     let (player, style) = playback.unwrap_or_default();
     let mut page = start_page(&sheet, style);
     page.append(player);
     for section in &sheet.sections {
-        table(&mut page, section);
+        write_section_table(&mut page, section);
         if section.title == "The lab" {
             for model in lab.iter() {
-                charts(&mut page, model);
+                write_charts(&mut page, model);
             }
         }
     }
@@ -59,23 +59,23 @@ pub(crate) fn page(report: &Report, lab: &Lab, playback: Option<(Markup, &'stati
 pub(super) fn start_page(sheet: &ReportDocument, style: &'static str) -> Markup {
     let mut page = Markup::with_prologue("<!DOCTYPE html>\n");
     page.open("html", &[("lang", &"en"), ("xmlns", &"http://www.w3.org/1999/xhtml")]);
-    page.open("head", &[]).empty("meta", &[("charset", &"utf-8")]);
-    page.empty("meta", &[("name", &"viewport"), ("content", &"width=device-width, initial-scale=1")]);
-    page.leaf("title", &[], &format!("{}: {}", sheet.title, sheet.verdict.1));
+    page.open("head", &[]).empty_element("meta", &[("charset", &"utf-8")]);
+    page.empty_element("meta", &[("name", &"viewport"), ("content", &"width=device-width, initial-scale=1")]);
+    page.text_element("title", &[], &format!("{}: {}", sheet.title, sheet.verdict.1));
     page.open("style", &[]).raw(style).raw(STYLE).close().close();
     page.open("body", &[]);
     let (tone, verdict) = &sheet.verdict;
-    page.leaf("h1", &[], &sheet.title);
-    page.leaf("p", &[("class", &format!("verdict {}", class(*tone)))], verdict);
+    page.text_element("h1", &[], &sheet.title);
+    page.text_element("p", &[("class", &format!("verdict {}", css_class(*tone)))], verdict);
     page.open("ul", &[]);
     for finding in &sheet.findings {
-        page.leaf("li", &[], finding);
+        page.text_element("li", &[], finding);
     }
     page.close();
     page
 }
 
-fn class(tone: Tone) -> &'static str {
+fn css_class(tone: Tone) -> &'static str {
     match tone {
         Tone::Plain => "plain",
         Tone::Good => "good",
@@ -84,96 +84,101 @@ fn class(tone: Tone) -> &'static str {
     }
 }
 
-pub(super) fn table(page: &mut Markup, section: &ReportSection) {
+pub(super) fn write_section_table(page: &mut Markup, section: &ReportSection) {
     let is_log = section.title.ends_with("logged last");
     if is_log || FOLDED.contains(&section.title.as_str()) {
-        page.open("details", &[("class", &"folded")]).open("summary", &[]).leaf("h2", &[], &section.title).close();
+        page.open("details", &[("class", &"folded")])
+            .open("summary", &[])
+            .text_element("h2", &[], &section.title)
+            .close();
     } else {
-        page.open("section", &[]).leaf("h2", &[], &section.title);
+        page.open("section", &[]).text_element("h2", &[], &section.title);
     }
     page.open("div", &[("class", &"scroll")]);
     page.open("table", &[("class", &if is_log { "log" } else { "plain" })]);
     if section.head.iter().any(|name| !name.is_empty()) {
         page.open("thead", &[]).open("tr", &[]);
         for name in &section.head {
-            page.leaf("th", &[], name);
+            page.text_element("th", &[], name);
         }
         page.close().close();
     }
     page.open("tbody", &[]);
     for row in &section.rows {
-        cells(page, row);
+        write_table_row(page, row);
     }
     page.close().close().close().close();
 }
 
-fn cells(page: &mut Markup, row: &ReportRow) {
-    page.open("tr", &[("class", &class(row.tone))]);
+fn write_table_row(page: &mut Markup, row: &ReportRow) {
+    page.open("tr", &[("class", &css_class(row.tone))]);
     let last = row.cells.len().saturating_sub(1);
     for (n, cell) in row.cells.iter().enumerate() {
         // A number and its unit stay together, and so does a name.
         page.open("td", if cell.chars().count() <= SHORT { &[("class", &"short")] } else { &[] });
         if row.prose {
-            page.prose(cell);
+            page.inline_markdown(cell);
         } else {
             page.text(cell);
         }
         if n == last && !row.details.is_empty() {
-            page.open("details", &[]).leaf("summary", &[], "the exact steps");
-            page.leaf("pre", &[], &row.details.join("\n")).close();
+            page.open("details", &[]).text_element("summary", &[], "the exact steps");
+            page.text_element("pre", &[], &row.details.join("\n")).close();
         }
         page.close();
     }
     page.close();
 }
 
-fn charts(page: &mut Markup, model: Model) {
-    let points: Vec<&ChartPoint> = model.history.whole().collect();
+fn write_charts(page: &mut Markup, model: Model) {
+    let points: Vec<&ChartPoint> = model.history.whole_run_points().collect();
     if points.is_empty() {
         return;
     }
     let group_suffix = model.group_name.as_ref().map_or(String::new(), |group| format!(": group {group}"));
-    page.leaf("h2", &[], &format!("Over time{group_suffix}"));
+    page.text_element("h2", &[], &format!("Over time{group_suffix}"));
     if !model.fault_log.is_empty() {
-        page.leaf("p", &[], "A shaded band is a fault while it lasted.");
+        page.text_element("p", &[], "A shaded band is a fault while it lasted.");
     }
     let mut draw = |title, series, scale, unit: fn(f64) -> String| {
         Chart::new(title, series, scale, model.shared.now).draw(page, unit, &model.fault_log);
     };
     // Without standbys there is no lag to draw.
-    let lags = lags(model, &points);
+    let lags = standby_lag_series(model, &points);
     if !lags.is_empty() {
-        draw("Replication lag, bytes behind the upstream", lags, Scale::Linear, |bytes| size(bytes as u64));
+        draw("Replication lag, bytes behind the upstream", lags, Scale::Linear, |bytes| format_bytes(bytes as u64));
     }
     let latencies = vec![
-        series("median", &points, |p| p.p50_us.map(|us| us as f64 / 1e3)),
-        series("99th percentile", &points, |p| p.p99_us.map(|us| us as f64 / 1e3)),
-        series("oldest in progress", &points, |p| (p.oldest_us > 0).then_some(p.oldest_us as f64 / 1e3)),
+        build_series("median", &points, |p| p.p50_us.map(|us| us as f64 / 1e3)),
+        build_series("99th percentile", &points, |p| p.p99_us.map(|us| us as f64 / 1e3)),
+        build_series("oldest in progress", &points, |p| (p.oldest_us > 0).then_some(p.oldest_us as f64 / 1e3)),
     ];
-    draw("Commit latency", latencies, Scale::Log(0.1), milliseconds);
-    let commits = series("commits", &points, |p| Some(p.commits_per_s));
+    draw("Commit latency", latencies, Scale::Log(0.1), format_milliseconds);
+    let commits = build_series("commits", &points, |p| Some(p.commits_per_s));
     draw("Throughput, commits per second", vec![commits], Scale::Linear, |n| format!("{n:.0}/s"));
-    let stale = series("stale reads", &points, |p| p.stale);
+    let stale = build_series("stale reads", &points, |p| p.stale);
     if stale.has_values() {
         draw("Stale reads, percent", vec![stale], Scale::Linear, |n| format!("{n:.0}"));
     }
 }
 
-fn series(name: &str, points: &[&ChartPoint], value: impl Fn(&ChartPoint) -> Option<f64>) -> Series {
+fn build_series(name: &str, points: &[&ChartPoint], value: impl Fn(&ChartPoint) -> Option<f64>) -> Series {
     Series { name: name.to_owned(), points: points.iter().map(|point| (point.at, value(point))).collect() }
 }
 
 /// One line for each node that ever was a standby.
-fn lags(model: Model, points: &[&ChartPoint]) -> Vec<Series> {
+fn standby_lag_series(model: Model, points: &[&ChartPoint]) -> Vec<Series> {
     let mut seen = BTreeSet::new();
-    let names = model.names().chain(points.iter().flat_map(|point| &point.behind).map(|(name, _)| name));
+    let names = model.node_names().chain(points.iter().flat_map(|point| &point.behind).map(|(name, _)| name));
     let of = |name: &NodeName| {
-        series(name.as_str(), points, |p| p.behind.iter().find(|(n, _)| n == name).map(|(_, bytes)| *bytes as f64))
+        build_series(name.as_str(), points, |p| {
+            p.behind.iter().find(|(n, _)| n == name).map(|(_, bytes)| *bytes as f64)
+        })
     };
     names.filter(|name| seen.insert(*name)).map(of).filter(Series::has_values).collect()
 }
 
-fn milliseconds(value: f64) -> String {
+fn format_milliseconds(value: f64) -> String {
     match value {
         1_000.0.. => format!("{:.0} s", value / 1e3),
         1.0.. => format!("{value:.0} ms"),

@@ -3,7 +3,7 @@
 use super::Report;
 use super::chaos::ChaosReport;
 use super::markup::{Attribute, Markup};
-use super::sections::moment;
+use super::sections::format_stamp;
 use crate::model::{Lab, Shared};
 
 pub(super) enum TestStatus {
@@ -25,11 +25,13 @@ impl JunitCase {
     }
 }
 
-pub(super) fn page(report: &Report, lab: &Lab) -> String {
+pub(super) fn render_xml(report: &Report, lab: &Lab) -> String {
     let suite = report.scenario.as_deref().unwrap_or(if report.chaos.is_some() { "chaos" } else { "lab" });
-    let mut page = start_suite(suite, &cases(report, &lab.shared), lab.shared.now.0 as f64 / 1e6, &properties(report));
-    let journal = lab.shared.journal.entries().map(|e| format!("{}  {}  {}", moment(e.at), e.actor.word(), e.text));
-    page.leaf("system-out", &[], &journal.collect::<Vec<_>>().join("\n"));
+    let mut page =
+        start_suite(suite, &test_cases(report, &lab.shared), lab.shared.now.0 as f64 / 1e6, &suite_properties(report));
+    let journal =
+        lab.shared.journal.entries().map(|e| format!("{}  {}  {}", format_stamp(e.at), e.actor.word(), e.text));
+    page.text_element("system-out", &[], &journal.collect::<Vec<_>>().join("\n"));
     page.finish()
 }
 
@@ -50,16 +52,16 @@ pub(super) fn start_suite(suite: &str, cases: &[JunitCase], seconds: f64, proper
     }
     page.open("properties", &[]);
     for (name, value) in properties {
-        page.empty("property", &[("name", name), ("value", value)]);
+        page.empty_element("property", &[("name", name), ("value", value)]);
     }
     page.close();
     for case in cases {
-        write(&mut page, suite, case);
+        write_test_case(&mut page, suite, case);
     }
     page
 }
 
-fn properties(report: &Report) -> [(&'static str, String); 10] {
+fn suite_properties(report: &Report) -> [(&'static str, String); 10] {
     let w = &report.writes;
     [
         ("replab", report.replab.clone()),
@@ -75,7 +77,7 @@ fn properties(report: &Report) -> [(&'static str, String); 10] {
     ]
 }
 
-fn cases(report: &Report, lab: &Shared) -> Vec<JunitCase> {
+fn test_cases(report: &Report, lab: &Shared) -> Vec<JunitCase> {
     let error = report.error.clone().map(TestStatus::Error);
     let (at_start, later) = if report.bring_up_ms.is_none() { (error, None) } else { (None, error) };
     let mut cases =
@@ -91,24 +93,26 @@ fn cases(report: &Report, lab: &Shared) -> Vec<JunitCase> {
     }
     for (n, step) in (1..).zip(lab.lesson().into_iter().flat_map(|script| &script.steps)).skip(report.steps.len()) {
         let status = TestStatus::Skipped("the lesson ended before this step".to_owned());
-        cases.push(JunitCase::new(format!("{n:02} {}: {}", step.word(), step.name), 0, status));
+        cases.push(JunitCase::new(format!("{n:02} {}: {}", step.kind_name(), step.name), 0, status));
     }
-    cases.extend(report.chaos.iter().flat_map(rounds));
+    cases.extend(report.chaos.iter().flat_map(chaos_round_cases));
     cases.extend(later.map(|fate| JunitCase::new("run", 0, fate)));
-    cases.push(verdict(report));
+    cases.push(verdict_case(report));
     cases
 }
 
-fn rounds(chaos: &ChaosReport) -> impl Iterator<Item = JunitCase> {
+fn chaos_round_cases(chaos: &ChaosReport) -> impl Iterator<Item = JunitCase> {
     chaos.rounds_with_failure().map(|(round, failure)| {
         let name = format!("round {} of seed {}: {}", round.number, chaos.seed, round.kinds.join(", "));
-        let status = failure
-            .map_or(TestStatus::Passed, |why| TestStatus::Failed { message: why.to_owned(), details: round.line() });
+        let status = failure.map_or(TestStatus::Passed, |why| TestStatus::Failed {
+            message: why.to_owned(),
+            details: round.summary_line(),
+        });
         JunitCase::new(name, round.recovered_after_ms.unwrap_or(0), status)
     })
 }
 
-fn verdict(report: &Report) -> JunitCase {
+fn verdict_case(report: &Report) -> JunitCase {
     let found = report.findings.join("; ");
     let status = match report.verdict.as_str() {
         "broken" => TestStatus::Failed { message: found, details: report.losses.clone() },
@@ -118,16 +122,16 @@ fn verdict(report: &Report) -> JunitCase {
     JunitCase::new("verdict", 0, status)
 }
 
-fn write(page: &mut Markup, suite: &str, case: &JunitCase) {
+fn write_test_case(page: &mut Markup, suite: &str, case: &JunitCase) {
     let seconds = format!("{:.3}", case.seconds);
     page.open("testcase", &[("classname", &format!("replab.{suite}")), ("name", &case.name), ("time", &seconds)]);
     match &case.status {
         TestStatus::Passed => {}
-        TestStatus::Skipped(why) => drop(page.empty("skipped", &[("message", why)])),
-        TestStatus::Error(why) => drop(page.leaf("error", &[("message", why), ("type", &case.name)], why)),
+        TestStatus::Skipped(why) => drop(page.empty_element("skipped", &[("message", why)])),
+        TestStatus::Error(why) => drop(page.text_element("error", &[("message", why), ("type", &case.name)], why)),
         TestStatus::Failed { message, details: more } => {
             let kind = if case.name == "verdict" { "promise" } else { "expectation" };
-            page.leaf("failure", &[("message", message), ("type", &kind)], &format!("{message}\n{more}"));
+            page.text_element("failure", &[("message", message), ("type", &kind)], &format!("{message}\n{more}"));
         }
     }
     page.close();

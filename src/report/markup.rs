@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use pulldown_cmark::{Event, Parser, TagEnd};
 
-use crate::model::basics::text::is_unsafe_char;
+use crate::model::basics::text::is_terminal_control_char;
 
 /// An attribute: its name, and a value that will be escaped.
 pub(crate) type Attribute<'a> = (&'static str, &'a dyn Display);
@@ -22,17 +22,17 @@ impl Markup {
         Self { text: line.to_owned(), open: Vec::new() }
     }
 
-    fn tag(&mut self, name: &'static str, attributes: &[Attribute<'_>], end: &'static str) {
+    fn write_tag(&mut self, name: &'static str, attributes: &[Attribute<'_>], tag_ending: &'static str) {
         self.text.push('<');
         self.text.push_str(name);
         for (name, value) in attributes {
             self.text += &format!(" {name}=\"{}\"", escape(&value.to_string()));
         }
-        self.text.push_str(end);
+        self.text.push_str(tag_ending);
     }
 
     pub(crate) fn open(&mut self, name: &'static str, attributes: &[Attribute<'_>]) -> &mut Self {
-        self.tag(name, attributes, ">");
+        self.write_tag(name, attributes, ">");
         self.open.push(name);
         self
     }
@@ -46,20 +46,25 @@ impl Markup {
     }
 
     /// Adds a lesson's Markdown in one line: emphasis and code become elements, the rest is text.
-    pub(crate) fn prose(&mut self, markdown: &str) -> &mut Self {
-        self.markdown(markdown, ' ', |end| element(end).filter(|name| ["em", "strong"].contains(name)))
+    pub(crate) fn inline_markdown(&mut self, markdown: &str) -> &mut Self {
+        self.write_markdown(markdown, ' ', |end| html_element_name(end).filter(|name| ["em", "strong"].contains(name)))
     }
 
     /// Adds a lesson's Markdown with its paragraphs, lists, headings and blocks of code.
-    pub(crate) fn article(&mut self, markdown: &str) -> &mut Self {
-        self.markdown(markdown, '\n', element)
+    pub(crate) fn block_markdown(&mut self, markdown: &str) -> &mut Self {
+        self.write_markdown(markdown, '\n', html_element_name)
     }
 
-    fn markdown(&mut self, markdown: &str, line_break: char, element: fn(TagEnd) -> Option<&'static str>) -> &mut Self {
-        let kept: String = printable(markdown).collect();
+    fn write_markdown(
+        &mut self,
+        markdown: &str,
+        line_break: char,
+        element: fn(TagEnd) -> Option<&'static str>,
+    ) -> &mut Self {
+        let kept: String = printable_chars(markdown).collect();
         for event in Parser::new(&kept) {
             match event {
-                Event::Start(tag) if let Some(name) = element(tag.to_end()) => self.tag(name, &[], ">"),
+                Event::Start(tag) if let Some(name) = element(tag.to_end()) => self.write_tag(name, &[], ">"),
                 Event::End(end) if let Some(name) = element(end) => self.text += &format!("</{name}>"),
                 Event::Code(code) => self.text += &format!("<code>{}</code>", escape(&code)),
                 Event::Text(text) | Event::Html(text) | Event::InlineHtml(text) => self.text += &escape(&text),
@@ -73,13 +78,13 @@ impl Markup {
     }
 
     /// An element without content.
-    pub(crate) fn empty(&mut self, name: &'static str, attributes: &[Attribute<'_>]) -> &mut Self {
-        self.tag(name, attributes, "/>\n");
+    pub(crate) fn empty_element(&mut self, name: &'static str, attributes: &[Attribute<'_>]) -> &mut Self {
+        self.write_tag(name, attributes, "/>\n");
         self
     }
 
     /// An element with a text.
-    pub(crate) fn leaf(&mut self, name: &'static str, attributes: &[Attribute<'_>], text: &str) -> &mut Self {
+    pub(crate) fn text_element(&mut self, name: &'static str, attributes: &[Attribute<'_>], text: &str) -> &mut Self {
         self.open(name, attributes).text(text).close()
     }
 
@@ -110,7 +115,7 @@ impl Markup {
 }
 
 /// The HTML element of a piece of Markdown. Links, pictures and tables have none: their text stays.
-fn element(of: TagEnd) -> Option<&'static str> {
+fn html_element_name(of: TagEnd) -> Option<&'static str> {
     Some(match of {
         TagEnd::Paragraph => "p",
         TagEnd::Heading(_) => "h2",
@@ -128,7 +133,7 @@ fn element(of: TagEnd) -> Option<&'static str> {
 /// Escapes a text. Characters that can't be shown, or turn the reading direction, are dropped: XML can't express them.
 fn escape(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
-    for c in printable(text) {
+    for c in printable_chars(text) {
         match c {
             '<' => safe.push_str("&lt;"),
             '>' => safe.push_str("&gt;"),
@@ -142,7 +147,7 @@ fn escape(text: &str) -> String {
 }
 
 /// The characters of a text that can be shown; tabs become spaces, line breaks stay.
-pub(crate) fn printable(text: &str) -> impl Iterator<Item = char> {
+pub(crate) fn printable_chars(text: &str) -> impl Iterator<Item = char> {
     let kept = text.chars().map(|c| if c == '\t' { ' ' } else { c });
-    kept.filter(|c| *c == '\n' || !(is_unsafe_char(*c) || matches!(c, '\u{FFFE}' | '\u{FFFF}')))
+    kept.filter(|c| *c == '\n' || !(is_terminal_control_char(*c) || matches!(c, '\u{FFFE}' | '\u{FFFF}')))
 }

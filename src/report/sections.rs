@@ -55,7 +55,7 @@ pub(super) fn section(title: &str, head: &[&'static str], rows: impl Iterator<It
     ReportSection { title: title.to_owned(), head: head.into(), rows: rows.collect() }
 }
 
-pub(super) fn build(report: &Report, lab: &Lab) -> ReportDocument {
+pub(super) fn build_document(report: &Report, lab: &Lab) -> ReportDocument {
     let script = lab.shared.lesson();
     let title = match (script, &report.chaos) {
         (Some(script), _) => script.title.clone(),
@@ -66,25 +66,31 @@ pub(super) fn build(report: &Report, lab: &Lab) -> ReportDocument {
     let losses = Some(report.losses.clone()).filter(|losses| !losses.is_empty());
     let findings = failed.chain(report.error_message()).chain(losses).collect();
     let mut sections = Vec::new();
-    sections.extend(script.map(takeaways));
-    sections.extend(script.map(questions));
+    sections.extend(script.map(takeaways_section));
+    sections.extend(script.map(questions_section));
     sections.push(about_section(report, lab));
-    sections.extend(script.map(chapters));
-    sections.push(steps(report));
-    sections.extend(report.chaos.as_ref().map(rounds));
-    sections.extend(report.group_reports().iter().zip(lab.iter()).map(|(of_group, model)| writes(of_group, model)));
-    sections.extend(lab.iter().map(reads));
+    sections.extend(script.map(chapters_section));
+    sections.push(steps_section(report));
+    sections.extend(report.chaos.as_ref().map(chaos_rounds_section));
+    sections
+        .extend(report.group_reports().iter().zip(lab.iter()).map(|(of_group, model)| writes_section(of_group, model)));
+    sections.extend(lab.iter().map(reads_section));
     sections.extend(lab.shared.comparisons.iter().map(comparison_section));
-    sections.extend([nodes(report), handovers(report), faults(report)]);
-    sections.extend((report.timelines.len() > 1).then(|| timelines(report)));
-    sections.extend([rejoins(report), sides(report), journal(lab), logs(lab)]);
+    sections.extend([nodes_section(report), handovers_section(report), faults_section(report)]);
+    sections.extend((report.timelines.len() > 1).then(|| timelines_section(report)));
+    sections.extend([
+        rejoins_section(report),
+        split_brain_section(report),
+        journal_section(lab),
+        server_logs_section(lab),
+    ]);
     sections.retain(|section| !section.rows.is_empty());
-    ReportDocument { title, verdict: verdicts(lab), findings, sections }
+    ReportDocument { title, verdict: lab_durability_verdict(lab), findings, sections }
 }
 
-fn verdicts(lab: &Lab) -> (Tone, String) {
+fn lab_durability_verdict(lab: &Lab) -> (Tone, String) {
     let of = |model: Model| {
-        let (tone, text) = verdict(model.verification.as_ref());
+        let (tone, text) = durability_verdict(model.verification.as_ref());
         (tone, model.group_name.as_ref().map_or(text.clone(), |group| format!("{group}: {text}")))
     };
     let (tones, texts): (Vec<Tone>, Vec<String>) = lab.iter().map(of).unzip();
@@ -93,7 +99,7 @@ fn verdicts(lab: &Lab) -> (Tone, String) {
 }
 
 /// The durability guarantees, in the words and colours of the screen: lost writes are never shown in green.
-fn verdict(verification: Option<&Verification>) -> (Tone, String) {
+fn durability_verdict(verification: Option<&Verification>) -> (Tone, String) {
     let Some(v) = verification else {
         return (Tone::Warn, "Unknown whether writes are lost: the nodes were not read".to_owned());
     };
@@ -105,15 +111,15 @@ fn verdict(verification: Option<&Verification>) -> (Tone, String) {
     (tone, v.headline())
 }
 
-fn seconds(ms: u64) -> String {
+fn format_seconds(ms: u64) -> String {
     format!("{:.3} s", ms as f64 / 1e3)
 }
 
-pub(super) fn moment(at: Stamp) -> String {
-    seconds(at.0 / 1_000)
+pub(super) fn format_stamp(at: Stamp) -> String {
+    format_seconds(at.0 / 1_000)
 }
 
-fn or_empty(value: Option<&impl ToString>) -> String {
+fn to_string_or_empty(value: Option<&impl ToString>) -> String {
     value.map(ToString::to_string).unwrap_or_default()
 }
 
@@ -124,12 +130,12 @@ fn about_section(report: &Report, lab: &Lab) -> ReportSection {
         (passed, failed) => format!("{passed} held, {failed} did not"),
     };
     let all = [
-        ("Lesson", or_empty(report.scenario.as_ref())),
-        ("Summary", or_empty(lab.shared.lesson().map(|script| &script.summary))),
+        ("Lesson", to_string_or_empty(report.scenario.as_ref())),
+        ("Summary", to_string_or_empty(lab.shared.lesson().map(|script| &script.summary))),
         ("PostgreSQL", format!("{}, {}, {}", report.postgres, report.runtime, lab.shared.source)),
         ("Nodes", nodes),
-        ("Startup", report.bring_up_ms.map_or("failed".to_owned(), |ms| format!("in {}", seconds(ms)))),
-        ("Duration", moment(lab.shared.now)),
+        ("Startup", report.bring_up_ms.map_or("failed".to_owned(), |ms| format!("in {}", format_seconds(ms)))),
+        ("Duration", format_stamp(lab.shared.now)),
         ("Expectations", expectations),
         ("replab", report.replab.clone()),
     ];
@@ -139,7 +145,7 @@ fn about_section(report: &Report, lab: &Lab) -> ReportSection {
 }
 
 /// The rules at the lesson's end, if it got so far.
-fn takeaways(script: &Script) -> ReportSection {
+fn takeaways_section(script: &Script) -> ReportSection {
     const TITLE: &str = "What to remember";
     let reached = script.steps.iter().take(script.current_index() + 1);
     let texts = reached.filter(|step| step.headline() == TITLE).filter_map(|step| match &step.kind {
@@ -150,18 +156,18 @@ fn takeaways(script: &Script) -> ReportSection {
     section(TITLE, &[""], rules.map(|rule| ReportRow { prose: true, ..ReportRow::plain([rule]) }))
 }
 
-fn chapters(script: &Script) -> ReportSection {
+fn chapters_section(script: &Script) -> ReportSection {
     let rows = script.chapter_starts.iter().zip(&script.scenes).map(|((step, began), scene)| {
         let name = script.chapter_of(*step).map_or("", |(_, name)| name);
-        ReportRow::plain([name, &moment(*began), scene])
+        ReportRow::plain([name, &format_stamp(*began), scene])
     });
     section("Chapters", &["Chapter", "Started at", "The cluster then"], rows)
 }
 
 /// The questions whose answers were shown, with what the learner answered.
-fn questions(script: &Script) -> ReportSection {
+fn questions_section(script: &Script) -> ReportSection {
     let row = |step: usize| {
-        let question = script.question(step)?;
+        let question = script.question_at_step(step)?;
         let tone =
             script.is_answered_correctly(step).map_or(Tone::Plain, |is| if is { Tone::Good } else { Tone::Warn });
         let answer = script.answers.get(&step).map_or("–", |n| question.choices.get(*n).map_or("", String::as_str));
@@ -171,16 +177,16 @@ fn questions(script: &Script) -> ReportSection {
             ..ReportRow::new(tone, [asked, answer, question.correct_choice(), &question.why])
         })
     };
-    let revealed = script.steps.iter().take(script.results.len()).filter_map(Step::reveals);
+    let revealed = script.steps.iter().take(script.results.len()).filter_map(Step::revealed_question_index);
     section("Questions and answers", &["Question", "Answered", "Correct", "Why"], revealed.filter_map(row))
 }
 
-fn steps(report: &Report) -> ReportSection {
+fn steps_section(report: &Report) -> ReportSection {
     let row = |(number, step): (usize, &StepReport)| {
         let (tone, result) = if step.ok { (Tone::Good, "ok") } else { (Tone::Bad, "FAILED") };
         let row = ReportRow::new(
             tone,
-            [&number.to_string(), &step.kind, &step.name, result, &seconds(step.ms), &step.detail],
+            [&number.to_string(), &step.kind, &step.name, result, &format_seconds(step.ms), &step.detail],
         );
         ReportRow { prose: ["say", "ask", "reveal"].contains(&step.kind.as_str()), ..row }
     };
@@ -188,12 +194,12 @@ fn steps(report: &Report) -> ReportSection {
     section("Steps and expectations", &["#", "Kind", "Step", "Result", "Took", "Evidence"], shown.map(row))
 }
 
-fn of_group(title: &str, model: Model) -> String {
+fn title_with_group_name(title: &str, model: Model) -> String {
     model.group_name.as_ref().map_or(title.to_owned(), |group| format!("{title} of group {group}"))
 }
 
 /// Lost writes are on no node. Those that only the primary lacks may still be on a node that wasn't read.
-fn writes(report: &Report, model: Model) -> ReportSection {
+fn writes_section(report: &Report, model: Model) -> ReportSection {
     let w = &report.writes;
     let mut all = vec![
         ("tried", w.tried, Tone::Plain),
@@ -204,18 +210,18 @@ fn writes(report: &Report, model: Model) -> ReportSection {
         ("acknowledged, not on the primary", w.lost, Tone::Warn),
         ("of those, still on another node", w.stranded, Tone::Warn),
     ];
-    let gone = model.verification.as_ref().and_then(Verification::gone);
+    let gone = model.verification.as_ref().and_then(Verification::count_writes_on_no_node);
     all.extend(gone.map(|gone| ("of those, lost, on no node", gone, Tone::Bad)));
     let row = |(name, count, tone): (&str, u64, Tone)| {
         ReportRow::new(if count > 0 { tone } else { Tone::Plain }, [name, &count.to_string()])
     };
-    section(&of_group("Writes", model), &["", "Writes"], all.into_iter().map(row))
+    section(&title_with_group_name("Writes", model), &["", "Writes"], all.into_iter().map(row))
 }
 
-fn reads(model: Model) -> ReportSection {
+fn reads_section(model: Model) -> ReportSection {
     let ms = |us: u64| format!("{:.1} ms", us as f64 / 1e3);
     let row = |(node, t): (&NodeName, &ReadStats)| {
-        let shown = t.visible_after(99).map_or("–".to_owned(), ms);
+        let shown = t.visibility_delay_us(99).map_or("–".to_owned(), ms);
         let counts = [t.reads, t.stale, t.own, t.back, t.most].map(|n| n.to_string());
         let tone = if t.stale > 0 { Tone::Warn } else { Tone::Plain };
         ReportRow::new(tone, once(node.to_string()).chain(counts).chain([ms(t.oldest_us), shown]))
@@ -230,7 +236,7 @@ fn reads(model: Model) -> ReportSection {
         "Oldest of them",
         "All writes visible after (p99)",
     ];
-    section(&of_group("Reads", model), &head, model.readers.nodes.iter().map(row))
+    section(&title_with_group_name("Reads", model), &head, model.readers.nodes.iter().map(row))
 }
 
 /// A table of `compare`. Notes on how to read the numbers come last.
@@ -245,25 +251,25 @@ fn comparison_section(table: &ComparisonTable) -> ReportSection {
     section(&format!("Compared: {}", table.subject.description()), &head, rows)
 }
 
-fn nodes(report: &Report) -> ReportSection {
+fn nodes_section(report: &Report) -> ReportSection {
     let row = |n: &NodeReport| {
         let value = |count: u64| if n.unreadable.is_some() { "–".to_owned() } else { count.to_string() };
         let tone = if n.missing > 0 || n.unreadable.is_some() { Tone::Warn } else { Tone::Plain };
-        let unreadable = or_empty(n.unreadable.as_ref());
+        let unreadable = to_string_or_empty(n.unreadable.as_ref());
         ReportRow::new(tone, [n.node.clone(), value(n.rows), value(n.present), value(n.missing), unreadable])
     };
     let head = ["Node", "Rows of the writer", "Acknowledged and present", "Missing", "Could not be read"];
     section("Each node at the last reading", &head, report.nodes.iter().map(row))
 }
 
-fn handovers(report: &Report) -> ReportSection {
+fn handovers_section(report: &Report) -> ReportSection {
     let part = |ms: Option<f64>| ms.map_or("–".to_owned(), |ms| format!("{ms:.0} ms"));
     let row = |h: &HandoverReport| {
         let [old, new] = [&h.old, &h.new].map(|name| name.as_deref().unwrap_or("none"));
         let s = &h.split;
         let mut cells = vec![h.kind.clone(), h.cause.clone(), format!("{old} → {new}"), h.from.clone()];
         cells.extend([s.detection_ms, s.election_ms, s.promotion_ms, s.first_ack_ms, s.rto_ms, s.repoint_ms].map(part));
-        cells.push(or_empty(h.failed.as_ref()));
+        cells.push(to_string_or_empty(h.failed.as_ref()));
         ReportRow::new(if h.failed.is_some() { Tone::Bad } else { Tone::Plain }, cells)
     };
     let times = ["Detection", "Election", "Promotion", "First write", "RTO", "Others follow"];
@@ -271,32 +277,43 @@ fn handovers(report: &Report) -> ReportSection {
     section("Handovers", &head, report.handovers.iter().map(row))
 }
 
-fn faults(report: &Report) -> ReportSection {
+fn faults_section(report: &Report) -> ReportSection {
     let row = |f: &FaultReport| {
-        ReportRow::plain([&f.kind, &f.what, &seconds(f.from_ms), &f.to_ms.map_or("to the end".to_owned(), seconds)])
+        ReportRow::plain([
+            &f.kind,
+            &f.what,
+            &format_seconds(f.from_ms),
+            &f.to_ms.map_or("to the end".to_owned(), format_seconds),
+        ])
     };
     section("Faults", &["Kind", "What", "From", "To"], report.faults.iter().map(row))
 }
 
-fn timelines(report: &Report) -> ReportSection {
+fn timelines_section(report: &Report) -> ReportSection {
     let row = |t: &TimelineReport| {
-        let (parent, fork) = (or_empty(t.parent.as_ref()), or_empty(t.fork.as_ref()));
-        ReportRow::plain([t.id.to_string(), parent, fork, t.node.clone(), seconds(t.at_ms)])
+        let (parent, fork) = (to_string_or_empty(t.parent.as_ref()), to_string_or_empty(t.fork.as_ref()));
+        ReportRow::plain([t.id.to_string(), parent, fork, t.node.clone(), format_seconds(t.at_ms)])
     };
     section("Timelines", &["Timeline", "Parent", "Forked at", "Node", "At"], report.timelines.iter().map(row))
 }
 
-fn rejoins(report: &Report) -> ReportSection {
+fn rejoins_section(report: &Report) -> ReportSection {
     let row = |r: &RejoinReport| {
         let discarded =
             r.discarded.as_ref().map_or("could not be counted".to_owned(), |ids| ledger::count(ids).to_string());
-        ReportRow::plain([&r.node, &seconds(r.at_ms), &r.method, &discarded, &or_empty(r.fallback_reason.as_ref())])
+        ReportRow::plain([
+            &r.node,
+            &format_seconds(r.at_ms),
+            &r.method,
+            &discarded,
+            &to_string_or_empty(r.fallback_reason.as_ref()),
+        ])
     };
     let head = ["Node", "At", "How", "Rows of the writer discarded", "Fallback reason"];
     section("Rejoined nodes", &head, report.rejoins.iter().map(row))
 }
 
-fn sides(report: &Report) -> ReportSection {
+fn split_brain_section(report: &Report) -> ReportSection {
     let row = |s: &SideReport| {
         ReportRow::new(Tone::Warn, [s.node.clone(), ledger::count(&s.only).to_string(), s.lost_if_it_loses.to_string()])
     };
@@ -304,36 +321,40 @@ fn sides(report: &Report) -> ReportSection {
     section("Two primaries", &head, report.sides.iter().map(row))
 }
 
-fn rounds(chaos: &ChaosReport) -> ReportSection {
+fn chaos_rounds_section(chaos: &ChaosReport) -> ReportSection {
     let row = |(r, failure): (&RoundReport, Option<&str>)| ReportRow {
         tone: if failure.is_some() { Tone::Bad } else { Tone::Good },
         cells: vec![
             r.number.to_string(),
-            seconds(r.at_ms),
+            format_seconds(r.at_ms),
             format!("{}, {}", r.rule, r.level),
             r.actions.iter().map(|a| format!("{} ({})", a.command, a.outcome)).collect::<Vec<_>>().join("; "),
-            r.recovered_after_ms.map_or("never".to_owned(), seconds),
-            or_empty(r.verdict.as_ref()),
+            r.recovered_after_ms.map_or("never".to_owned(), format_seconds),
+            to_string_or_empty(r.verdict.as_ref()),
         ],
         prose: false,
-        details: r.repairs.iter().map(|a| format!("{} {}: {}", seconds(a.at_ms), a.command, a.outcome)).collect(),
+        details: r
+            .repairs
+            .iter()
+            .map(|a| format!("{} {}: {}", format_seconds(a.at_ms), a.command, a.outcome))
+            .collect(),
     };
     let failure = chaos.failure.as_deref().map(|why| ReportRow::new(Tone::Bad, ["failed", "", "", why, "", ""]));
     let head = ["Round", "At", "Rule", "Faults", "Recovered after", "Verdict"];
     section("Rounds of chaos", &head, chaos.rounds_with_failure().map(row).chain(failure))
 }
 
-fn journal(lab: &Lab) -> ReportSection {
+fn journal_section(lab: &Lab) -> ReportSection {
     let row = |e: &JournalEntry| ReportRow {
         details: e.steps.iter().map(ToString::to_string).collect(),
-        ..ReportRow::new(e.tone, [&moment(e.at), e.actor.word(), &e.text])
+        ..ReportRow::new(e.tone, [&format_stamp(e.at), e.actor.word(), &e.text])
     };
     section("What happened", &["At", "Who", "What"], lab.shared.journal.entries().map(row))
 }
 
-fn logs(lab: &Lab) -> ReportSection {
+fn server_logs_section(lab: &Lab) -> ReportSection {
     let row = |node: &Node, l: &LogEntry| {
-        ReportRow::plain([node.name.as_str(), &moment(l.at), &l.line.severity, &l.line.text])
+        ReportRow::plain([node.name.as_str(), &format_stamp(l.at), &l.line.severity, &l.line.text])
     };
     let rows = lab.iter().flat_map(|model| &model.group.nodes).flat_map(|node| {
         node.logs.iter().skip(node.logs.len().saturating_sub(LOG_LINES)).map(move |logged| row(node, logged))

@@ -10,10 +10,10 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use crate::model::NodeName;
 use crate::runtime::events::EventSender;
-use crate::runtime::{Owner, Result, RuntimeEvent, locked};
+use crate::runtime::{Owner, Result, RuntimeEvent, lock_ignoring_poison};
 use archive::TarArchive;
 use container::Container;
-use failure::plain;
+use failure::runtime_error;
 use network::PendingNetwork;
 use reachability::Reachability;
 use relay_container::RelayContainer;
@@ -58,13 +58,13 @@ mod watch;
 
 pub use builds::{BUILD, abandoned_builds, remove_build};
 pub use connection::Engine;
-pub use freezer::{CHECK as FREEZER_CHECK, cannot_freeze, no_freezer};
+pub use freezer::{CHECK as FREEZER_CHECK, cannot_freeze_message, probe_freeze_refusal};
 pub use image::{Image, ImageChoice, find_image};
-pub use leftovers::{leftovers, remove, templates};
+pub use leftovers::{list_cached_images, list_leftovers, remove};
 pub use pull::pull;
-pub use recipe::{build, build_command, build_refusal};
+pub use recipe::{build, build_command_if_possible, why_image_cannot_be_built};
 pub use relay_mode::{NO_PORTS, NO_ROUTE, RelayMode};
-pub use ssh::{FORWARD, abandoned_forwards, remove_forward};
+pub use ssh::{FORWARD, abandoned_forward_dirs, remove_forward_dir};
 
 /// Runs one lab's nodes as containers.
 #[derive(Debug)]
@@ -131,37 +131,39 @@ impl DockerRuntime {
     }
 
     /// The id of the template image; None before `prepare`.
-    pub fn template_image(&self) -> Option<String> {
-        locked(&self.prepared).as_ref().map(|prepared| prepared.template.id.clone())
+    pub fn template_image_id(&self) -> Option<String> {
+        lock_ignoring_poison(&self.prepared).as_ref().map(|prepared| prepared.template.id.clone())
     }
 
     /// Bytes free where containers are, asked of the first container that answers.
-    pub async fn free_bytes_from_inside(&self) -> Option<u64> {
-        for id in self.nodes.ids() {
+    pub async fn free_bytes_in_containers(&self) -> Option<u64> {
+        for id in self.nodes.container_ids() {
             // A frozen or stopped container refuses; another one will do.
-            if let Some(free) = free_space::query(&self.engine.docker, &id).await {
+            if let Some(free) = free_space::query_free_bytes(&self.engine.docker, &id).await {
                 return Some(free);
             }
         }
         None
     }
 
-    fn prepared(&self, what: &str) -> Result<Prepared> {
-        locked(&self.prepared).clone().ok_or_else(|| plain(what, "the template isn't prepared yet"))
+    fn require_prepared(&self, operation: &str) -> Result<Prepared> {
+        lock_ignoring_poison(&self.prepared)
+            .clone()
+            .ok_or_else(|| runtime_error(operation, "the template isn't prepared yet"))
     }
 
     /// An empty archive whose files will belong to the server's account.
-    fn pack(&self, what: &str) -> Result<TarArchive> {
-        Ok(TarArchive::new(self.prepared(what)?.template.account))
+    fn new_server_owned_archive(&self, operation: &str) -> Result<TarArchive> {
+        Ok(TarArchive::new(self.require_prepared(operation)?.template.account))
     }
 
-    fn node(&self, name: &NodeName, what: &str) -> Result<(ContainerNode, Container)> {
-        let node = self.nodes.get(name).ok_or_else(|| plain(what, format!("there is no node {name}")))?;
-        let container = Container::new(&self.engine.docker, &node.id, what);
+    fn node_and_container(&self, name: &NodeName, operation: &str) -> Result<(ContainerNode, Container)> {
+        let node = self.nodes.get(name).ok_or_else(|| runtime_error(operation, format!("there is no node {name}")))?;
+        let container = Container::new(&self.engine.docker, &node.id, operation);
         Ok((node, container))
     }
 
-    fn container(&self, name: &NodeName, what: &str) -> Result<Container> {
-        self.node(name, what).map(|(_, container)| container)
+    fn container(&self, name: &NodeName, operation: &str) -> Result<Container> {
+        self.node_and_container(name, operation).map(|(_, container)| container)
     }
 }

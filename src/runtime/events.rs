@@ -29,22 +29,22 @@ impl EventSender {
         let _ = self.0.send(event).await;
     }
 
-    pub async fn state(&self, node: &NodeName, state: NodeState) {
+    pub async fn send_state(&self, node: &NodeName, state: NodeState) {
         self.send(RuntimeEvent::State(node.clone(), state)).await;
     }
 
     /// Reports log lines, and never waits: lines that don't fit are counted in `thinned`, and the next batch starts with a line that says how many.
-    pub fn log(&self, node: &NodeName, mut lines: Vec<LogLine>, thinned: &mut usize) {
+    pub fn try_send_log(&self, node: &NodeName, mut lines: Vec<LogLine>, dropped_line_count: &mut usize) {
         if lines.is_empty() {
             return;
         }
         if self.0.capacity() <= RESERVED_FOR_STATES {
-            *thinned += lines.len();
+            *dropped_line_count += lines.len();
             return;
         }
         let surplus = lines.len().saturating_sub(BATCH);
         lines.drain(..surplus);
-        let left_out = std::mem::take(thinned) + surplus;
+        let left_out = std::mem::take(dropped_line_count) + surplus;
         if left_out > 0 {
             lines.insert(0, LogLine { severity: String::new(), text: format!("… {left_out} lines left out here") });
         }
@@ -66,15 +66,15 @@ mod tests {
         let node: NodeName = "s1".parse().expect("a name");
         let mut thinned = 0;
         for _ in 0..2 * CAPACITY {
-            events.log(&node, lines(1), &mut thinned);
+            events.try_send_log(&node, lines(1), &mut thinned);
         }
-        events.state(&node, NodeState::Frozen).await;
+        events.send_state(&node, NodeState::Frozen).await;
         assert_eq!(thinned, 2 * CAPACITY - RESERVED_FOR_STATES);
         while receiver.len() > 1 {
             receiver.recv().await;
         }
         assert_eq!(receiver.recv().await, Some(RuntimeEvent::State(node.clone(), NodeState::Frozen)));
-        events.log(&node, lines(BATCH + 1), &mut thinned);
+        events.try_send_log(&node, lines(BATCH + 1), &mut thinned);
         let Some(RuntimeEvent::Log(_, batch)) = receiver.recv().await else { panic!("a batch") };
         assert_eq!(batch.len(), BATCH + 1);
         assert!(batch[0].text.contains(&(2 * CAPACITY - RESERVED_FOR_STATES + 1).to_string()), "{}", batch[0].text);

@@ -17,18 +17,18 @@ const MANAGERS: [PackageManager; 6] = [
 ];
 
 /// The path of a program that the shell would find.
-pub fn on_path(program: &str) -> Option<PathBuf> {
+pub fn find_in_path(program: &str) -> Option<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
     env::split_paths(&path).map(|dir| dir.join(program)).find(|file| file.is_file())
 }
 
-fn manager() -> Option<PackageManager> {
-    MANAGERS.into_iter().find(|(program, ..)| on_path(program).is_some())
+fn detect_package_manager() -> Option<PackageManager> {
+    MANAGERS.into_iter().find(|(program, ..)| find_in_path(program).is_some())
 }
 
 /// The command that installs PostgreSQL; None if the machine's packages lack that major version, or if that can't be found out.
-pub fn postgres(major: Option<u32>) -> Option<String> {
-    let (program, install, postgres, _) = manager()?;
+pub fn postgres_install_command(major: Option<u32>) -> Option<String> {
+    let (program, install, postgres, _) = detect_package_manager()?;
     let package = match (major, program) {
         (None, _) => postgres.to_owned(),
         (Some(major), "apt-get") => format!("postgresql-{major}"),
@@ -38,14 +38,14 @@ pub fn postgres(major: Option<u32>) -> Option<String> {
     (major.is_none() || has_package(program, &package)).then(|| format!("{install} {package}"))
 }
 
-fn has_package(program: &str, package: &str) -> bool {
-    let (client, words) = if program == "brew" { ("brew", "info") } else { ("apt-cache", "show") };
+fn has_package(package_manager: &str, package: &str) -> bool {
+    let (client, words) = if package_manager == "brew" { ("brew", "info") } else { ("apt-cache", "show") };
     let answer = Command::new(client).args([words, package]).stdin(Stdio::null()).stderr(Stdio::null()).output();
     answer.is_ok_and(|answer| answer.status.success() && !answer.stdout.is_empty())
 }
 
 /// The command that installs Docker, if this machine has none.
-pub fn docker() -> Option<String> {
-    let (_, install, _, docker) = manager().filter(|_| on_path("docker").is_none())?;
+pub fn docker_install_command() -> Option<String> {
+    let (_, install, _, docker) = detect_package_manager().filter(|_| find_in_path("docker").is_none())?;
     docker.map(|package| format!("{install} {package}"))
 }

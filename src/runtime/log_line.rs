@@ -1,7 +1,7 @@
 //! Parses the lines of a PostgreSQL server log, whatever its `log_line_prefix` is.
 
+use crate::model::escape_control_chars;
 use crate::model::nodes::sample::LogLine;
-use crate::model::safe_text;
 
 /// Longer lines are cut: the server may log whole statements.
 const LINE_CHARS: usize = 4 * 1024;
@@ -11,11 +11,11 @@ const SEVERITIES: [&str; 12] =
     ["LOG", "WARNING", "ERROR", "FATAL", "PANIC", "NOTICE", "INFO", "DETAIL", "HINT", "CONTEXT", "STATEMENT", "QUERY"];
 
 /// Parses one line: the first severity word ends the prefix.
-pub fn read(line: &str) -> LogLine {
-    let line = cut(line.trim_end_matches(['\n', '\r']));
+pub fn parse_log_line(line: &str) -> LogLine {
+    let line = truncate_line(line.trim_end_matches(['\n', '\r']));
     match split_severity(line) {
-        Some((severity, text)) => LogLine { severity: severity.to_owned(), text: safe_text(text) },
-        None => LogLine { severity: String::new(), text: safe_text(line) },
+        Some((severity, text)) => LogLine { severity: severity.to_owned(), text: escape_control_chars(text) },
+        None => LogLine { severity: String::new(), text: escape_control_chars(line) },
     }
 }
 
@@ -35,7 +35,7 @@ fn is_severity(word: &str) -> bool {
     SEVERITIES.contains(&word) || matches!(word.strip_prefix("DEBUG"), Some("1" | "2" | "3" | "4" | "5"))
 }
 
-fn cut(line: &str) -> &str {
+fn truncate_line(line: &str) -> &str {
     line.char_indices().nth(LINE_CHARS).map_or(line, |(at, _)| &line[..at])
 }
 
@@ -45,7 +45,7 @@ mod tests {
 
     fn check(line: &str, severity: &str, text: &str) {
         let want = LogLine { severity: severity.to_owned(), text: text.to_owned() };
-        assert_eq!(read(line), want, "{line:?}");
+        assert_eq!(parse_log_line(line), want, "{line:?}");
     }
 
     #[test]
@@ -71,6 +71,6 @@ mod tests {
 
     #[test]
     fn a_long_line_is_cut() {
-        assert_eq!(read(&"ä".repeat(10_000)).text.chars().count(), LINE_CHARS);
+        assert_eq!(parse_log_line(&"ä".repeat(10_000)).text.chars().count(), LINE_CHARS);
     }
 }

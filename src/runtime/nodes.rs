@@ -33,29 +33,29 @@ pub enum RuntimeEvent {
 /// Knows where a lab's nodes are and what happens to them. That is enough to watch them, to run SQL and to set up links.
 pub trait Nodes: Debug + Send + Sync + 'static {
     /// The server's version, "17.11", known after `prepare`.
-    fn postgres(&self) -> String;
+    fn postgres_version(&self) -> String;
     /// Whether the node's processes exist (frozen ones too).
     fn is_up(&self, node: &NodeName) -> impl Future<Output = Result<bool>> + Send;
     /// Where the lab's own connections go: a port of 127.0.0.1 that may change after a restart.
     fn control_address(&self, node: &NodeName) -> impl Future<Output = Result<SocketAddr>> + Send;
     /// For commands that the user could type: the engine's program, and the prefix of its node names. None if it has no program.
-    fn command_line(&self) -> Option<(&'static str, String)> {
+    fn engine_cli_and_name_prefix(&self) -> Option<(&'static str, String)> {
         None
     }
     /// The command that opens psql on a node whose local address ends with this program; None if the address stays valid.
-    fn console(&self, _node: &NodeName) -> Option<String> {
+    fn psql_command(&self, _node: &NodeName) -> Option<String> {
         None
     }
     /// Where a relay connects to the node: its socket file if this machine has it, else the container's own
     /// address if this host reaches it, else the control address.
-    fn peer_address(&self, node: &NodeName) -> impl Future<Output = Result<DialTarget>> + Send;
+    fn relay_dial_target(&self, node: &NodeName) -> impl Future<Output = Result<DialTarget>> + Send;
     /// The address and port that other nodes use to reach this one without a relay.
     fn direct_address(&self, node: &NodeName) -> impl Future<Output = Result<(String, u16)>> + Send;
     /// Where relays must listen so that nodes reach them, and the host name or address that nodes use. An
     /// error (nodes can't reach this host) makes links direct.
-    fn relay_host(&self) -> impl Future<Output = Result<(RelaySite, String)>> + Send;
+    fn relay_site_and_host(&self) -> impl Future<Output = Result<(RelaySite, String)>> + Send;
     /// Runs relays in a container on the nodes' network from now on, because nodes can't reach this host (`why`). An error says why that fails.
-    fn move_relays(&self, why: &str) -> impl Future<Output = Result<()>> + Send {
+    fn move_relays_to_sidecar(&self, why: &str) -> impl Future<Output = Result<()>> + Send {
         let refusal = RuntimeError::new("run relays in a sidecar", why);
         async { Err(refusal) }
     }
@@ -64,13 +64,13 @@ pub trait Nodes: Debug + Send + Sync + 'static {
         None
     }
     /// The command that lets nodes reach this host through its firewall, if one may block them.
-    fn firewall_command(&self) -> Option<&'static str> {
+    fn firewall_allow_command(&self) -> Option<&'static str> {
         None
     }
     /// The real path of a node's file as the server sees it (for `passfile=` in primary_conninfo).
-    fn path(&self, node: &NodeName, node_path: &NodePath) -> String;
+    fn server_side_path(&self, node: &NodeName, node_path: &NodePath) -> String;
     /// Bytes free where the nodes' data is; None if that can't be found out.
     fn free_bytes(&self) -> impl Future<Output = Option<u64>> + Send;
     /// The stream of events; None from the second call on.
-    fn events(&self) -> Option<mpsc::Receiver<RuntimeEvent>>;
+    fn take_event_receiver(&self) -> Option<mpsc::Receiver<RuntimeEvent>>;
 }

@@ -37,15 +37,15 @@ pub fn is_lab_id(text: &str) -> bool {
 }
 
 /// This process as the owner of `lab`.
-pub fn current(lab: impl Into<String>) -> Owner {
+pub fn this_process_as_owner(lab_id: impl Into<String>) -> Owner {
     let pid = std::process::id().cast_signed();
     Owner {
-        lab: lab.into(),
+        lab: lab_id.into(),
         pid,
-        pid_start: ProcStat::of_living(pid).map_or(0, |stat| stat.start),
+        pid_start: ProcStat::read_if_alive(pid).map_or(0, |stat| stat.start),
         boot_id: boot_id(),
         pid_ns: pid_namespace(),
-        machine: machine(),
+        machine: hashed_machine_id(),
         uid: geteuid().as_raw(),
     }
 }
@@ -55,14 +55,14 @@ pub fn current(lab: impl Into<String>) -> Owner {
 /// Processes of other PID namespaces are visible from the first namespace only. Seen from any other, such an owner counts as alive until
 /// the next boot: leaving a dead lab to `clean --all` is better than destroying a live one. An owner on another machine that shares the
 /// engine counts as alive too, and so does one in a container without a machine-id, even after a boot.
-pub fn alive(owner: &Owner) -> bool {
+pub fn is_alive(owner: &Owner) -> bool {
     let here = boot_id();
     // Without a boot id only the machine is known.
-    if (here.is_empty() || owner.boot_id != here) && is_known_to_differ(&owner.machine, &machine()) {
+    if (here.is_empty() || owner.boot_id != here) && is_known_to_differ(&owner.machine, &hashed_machine_id()) {
         return true;
     }
     if !cfg!(target_os = "linux") {
-        return exists(owner.pid);
+        return process_exists(owner.pid);
     }
     if owner.boot_id != here {
         return false;
@@ -70,7 +70,7 @@ pub fn alive(owner: &Owner) -> bool {
     if is_known_to_differ(&owner.pid_ns, &pid_namespace()) {
         return pid_namespace() != FIRST_NAMESPACE || runs_in_inner_namespace(Path::new("/proc"), owner);
     }
-    ProcStat::of_living(owner.pid).is_some_and(|stat| stat.start == owner.pid_start)
+    ProcStat::read_if_alive(owner.pid).is_some_and(|stat| stat.start == owner.pid_start)
 }
 
 /// The initial PID namespace, which contains all others (`PROC_PID_INIT_INO`).
@@ -78,15 +78,15 @@ const FIRST_NAMESPACE: &str = "pid:[4026531836]";
 
 /// Whether any process has the owner's id in its own, inner namespace. Start times are the same in all PID
 /// namespaces; a time namespace may change them, and then the PID namespace decides, if it is readable.
-fn runs_in_inner_namespace(proc: &Path, owner: &Owner) -> bool {
-    let Ok(all) = fs::read_dir(proc) else { return true };
+fn runs_in_inner_namespace(proc_dir: &Path, owner: &Owner) -> bool {
+    let Ok(all) = fs::read_dir(proc_dir) else { return true };
     // If other users' processes are hidden (hidepid), even process 1 is invisible, and nothing is known.
-    if !proc.join("1/status").exists() {
+    if !proc_dir.join("1/status").exists() {
         return true;
     }
     all.flatten().any(|one| {
         let read = |name: &str| fs::read_to_string(one.path().join(name)).unwrap_or_default();
-        if inner_id(&read("status")) != Some(owner.pid) {
+        if innermost_namespace_pid(&read("status")) != Some(owner.pid) {
             return false;
         }
         let Some(stat) = ProcStat::parse(&read("stat")).filter(|stat| !stat.is_dead()) else { return false };
@@ -96,8 +96,8 @@ fn runs_in_inner_namespace(proc: &Path, owner: &Owner) -> bool {
 }
 
 /// A process's id in its innermost namespace, unless that is the first one: the last `NSpid` in `/proc/PID/status` (proc(5)).
-fn inner_id(status: &str) -> Option<i32> {
-    let ids = status.lines().find_map(|line| line.strip_prefix("NSpid:"))?;
+fn innermost_namespace_pid(proc_status: &str) -> Option<i32> {
+    let ids = proc_status.lines().find_map(|line| line.strip_prefix("NSpid:"))?;
     ids.split_whitespace().skip(1).last()?.parse().ok()
 }
 
@@ -107,7 +107,7 @@ fn is_known_to_differ(theirs: &str, ours: &str) -> bool {
 }
 
 /// A hash of this machine's id (machine-id(5)), or else of its name: neither is for others to read.
-pub(super) fn machine() -> String {
+pub(super) fn hashed_machine_id() -> String {
     let id = fs::read_to_string("/etc/machine-id").ok().filter(|id| !id.trim().is_empty());
     let id = id.unwrap_or_else(|| uname().nodename().to_string_lossy().into_owned());
     hex(&Sha256::digest(format!("replab {}", id.trim()))[..8])
@@ -152,7 +152,7 @@ fn pid_namespace() -> String {
 }
 
 /// Whether a process with this id exists, of any user.
-fn exists(pid: i32) -> bool {
+fn process_exists(pid: i32) -> bool {
     let Some(pid) = Pid::from_raw(pid).filter(|pid| pid.as_raw_pid() > 0) else { return false };
     matches!(test_kill_process(pid), Ok(()) | Err(rustix::io::Errno::PERM))
 }
@@ -176,7 +176,7 @@ pub struct ProcStat {
 
 impl ProcStat {
     /// None if the process is gone, a zombie, or unreadable.
-    pub(super) fn of_living(pid: i32) -> Option<Self> {
+    pub(super) fn read_if_alive(pid: i32) -> Option<Self> {
         Self::parse(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?).filter(|stat| !stat.is_dead())
     }
 
@@ -208,15 +208,15 @@ mod tests {
 
     #[test]
     fn liveness_depends_on_start_time() {
-        let me = current(new_lab_id());
-        assert!(alive(&me));
+        let me = this_process_as_owner(new_lab_id());
+        assert!(is_alive(&me));
         if cfg!(target_os = "linux") {
-            assert!(!alive(&Owner { pid_start: me.pid_start + 1, ..me.clone() }));
-            assert!(!alive(&Owner { boot_id: "another".to_owned(), ..me.clone() }));
+            assert!(!is_alive(&Owner { pid_start: me.pid_start + 1, ..me.clone() }));
+            assert!(!is_alive(&Owner { boot_id: "another".to_owned(), ..me.clone() }));
         }
-        assert!(!alive(&Owner { pid: -1, ..me.clone() }));
+        assert!(!is_alive(&Owner { pid: -1, ..me.clone() }));
         let elsewhere = Owner { boot_id: "another".to_owned(), machine: "another".to_owned(), ..me };
-        assert!(alive(&elsewhere), "nothing is known of another machine's processes");
+        assert!(is_alive(&elsewhere), "nothing is known of another machine's processes");
     }
 
     /// Some processes as /proc lists them: id, ids in all namespaces, start time, namespace.
@@ -235,7 +235,8 @@ mod tests {
 
     #[test]
     fn containerized_owner_is_found_by_inner_pid() {
-        let owner = Owner { pid: 7, pid_start: 99, pid_ns: "pid:[5]".to_owned(), ..current(new_lab_id()) };
+        let owner =
+            Owner { pid: 7, pid_start: 99, pid_ns: "pid:[5]".to_owned(), ..this_process_as_owner(new_lab_id()) };
         let here = ("1", "1", 0, FIRST_NAMESPACE);
         for (other, lives) in [
             (("40", "40\t7", 99, "pid:[5]"), true),
@@ -259,15 +260,15 @@ mod tests {
 
     #[test]
     fn other_namespaces_are_visible_only_from_initial_one() {
-        let me = current(new_lab_id());
+        let me = this_process_as_owner(new_lab_id());
         if me.pid_ns.is_empty() {
             return;
         }
         let elsewhere = Owner { pid: -1, pid_ns: "pid:[1]".to_owned(), ..me.clone() };
-        assert_eq!(alive(&elsewhere), me.pid_ns != FIRST_NAMESPACE);
-        assert!(!alive(&Owner { boot_id: "another".to_owned(), ..elsewhere.clone() }));
-        assert!(!alive(&Owner { pid_ns: me.pid_ns, ..elsewhere.clone() }));
-        assert!(!alive(&Owner { pid_ns: String::new(), ..elsewhere }), "an earlier version's, looked for here");
+        assert_eq!(is_alive(&elsewhere), me.pid_ns != FIRST_NAMESPACE);
+        assert!(!is_alive(&Owner { boot_id: "another".to_owned(), ..elsewhere.clone() }));
+        assert!(!is_alive(&Owner { pid_ns: me.pid_ns, ..elsewhere.clone() }));
+        assert!(!is_alive(&Owner { pid_ns: String::new(), ..elsewhere }), "an earlier version's, looked for here");
     }
 
     #[test]
@@ -282,7 +283,7 @@ mod tests {
 
     #[test]
     fn labels_read_back() {
-        let me = current(new_lab_id());
+        let me = this_process_as_owner(new_lab_id());
         let labels = to_labels(&me);
         let value_of = |key: &str| labels.iter().find(|(k, _)| k == key).map(|(_, value)| value.as_str());
         assert_eq!(from_labels(value_of), Some(me));

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::{Result, RuntimeError, locked};
+use super::{Result, RuntimeError, lock_ignoring_poison};
 
 const TRIES: usize = 500;
 /// A program that holds a port for longer isn't about to release it.
@@ -27,11 +27,11 @@ pub struct Ports(BTreeSet<u16>);
 impl Ports {
     /// Claims a free port. Another program may still take it before it is used.
     pub fn claim(&mut self) -> Result<u16> {
-        self.claim_of(below_ephemeral_range())
+        self.claim_in_range(below_ephemeral_range())
     }
 
-    fn claim_of(&mut self, ports: Range<u16>) -> Result<u16> {
-        let mut claimed = locked(&CLAIMED);
+    fn claim_in_range(&mut self, ports: Range<u16>) -> Result<u16> {
+        let mut claimed = lock_ignoring_poison(&CLAIMED);
         let free = |port: &u16| !claimed.contains(port) && is_free(*port);
         let found = std::iter::repeat_with(|| fastrand::u16(ports.clone())).take(TRIES).find(free);
         let why = || format!("{TRIES} ports of 127.0.0.1 from {} to {} are all taken", ports.start, ports.end - 1);
@@ -43,20 +43,20 @@ impl Ports {
 
     /// Claims a released port again.
     pub fn reclaim(&mut self, port: u16) {
-        locked(&CLAIMED).insert(port);
+        lock_ignoring_poison(&CLAIMED).insert(port);
         self.0.insert(port);
     }
 
     pub fn release(&mut self, port: u16) {
         if self.0.remove(&port) {
-            locked(&CLAIMED).remove(&port);
+            lock_ignoring_poison(&CLAIMED).remove(&port);
         }
     }
 }
 
 impl Drop for Ports {
     fn drop(&mut self) {
-        locked(&CLAIMED).retain(|port| !self.0.contains(port));
+        lock_ignoring_poison(&CLAIMED).retain(|port| !self.0.contains(port));
     }
 }
 
@@ -66,7 +66,7 @@ pub fn is_free(port: u16) -> bool {
 }
 
 /// Waits until the port is free, but not for long. Podman's monitor of a killed container holds its port for up to some seconds more.
-pub async fn until_free(port: u16) {
+pub async fn wait_until_free(port: u16) {
     let deadline = Instant::now() + RELEASE_TIMEOUT;
     while !is_free(port) && Instant::now() < deadline {
         sleep(POLL_INTERVAL).await;
@@ -91,7 +91,7 @@ mod tests {
         let five = 14_990..14_995;
         let squatter = TcpListener::bind((Ipv4Addr::LOCALHOST, 14_992)).expect("free");
         let (mut one, mut other) = (Ports::default(), Ports::default());
-        let claim = |lab: &mut Ports| lab.claim_of(five.clone()).map_err(|e| e.why);
+        let claim = |lab: &mut Ports| lab.claim_in_range(five.clone()).map_err(|e| e.why);
         let first = claim(&mut one).unwrap();
         let mut all: BTreeSet<u16> =
             (0..3).map(|n| claim(if n < 2 { &mut other } else { &mut one }).unwrap()).collect();
@@ -110,7 +110,7 @@ mod tests {
     #[tokio::test]
     async fn waits_for_port_to_be_released() {
         let held = TcpListener::bind((Ipv4Addr::LOCALHOST, 14_996)).expect("free");
-        let waits = tokio::spawn(until_free(14_996));
+        let waits = tokio::spawn(wait_until_free(14_996));
         sleep(3 * POLL_INTERVAL).await;
         assert!(!waits.is_finished());
         drop(held);

@@ -21,11 +21,11 @@ pub trait Power: Nodes {
     /// Undoes `freeze`.
     fn thaw(&self, node: &NodeName) -> impl Future<Output = Result<()>> + Send;
     /// Why nodes can't be frozen here, if they can't; known after `prepare`.
-    fn no_freezer(&self) -> Option<String> {
+    fn freeze_unsupported_reason(&self) -> Option<String> {
         None
     }
     /// Limits a node to this share of one processor, in thousandths; None removes the limit. False if this runtime can't do that.
-    fn limit_cpu(&self, _node: &NodeName, _thousandths: Option<u32>) -> impl Future<Output = Result<bool>> + Send {
+    fn try_limit_cpu(&self, _node: &NodeName, _millicores: Option<u32>) -> impl Future<Output = Result<bool>> + Send {
         async { Ok(false) }
     }
 }

@@ -12,10 +12,10 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 use crate::model::NodeName;
-use crate::model::basics::text::safe_prose;
+use crate::model::basics::text::escape_keeping_newlines;
 use crate::runtime::events::EventSender;
 use crate::runtime::ports::Ports;
-use crate::runtime::{Dirs, Owner, Result, RuntimeError, RuntimeEvent, locked};
+use crate::runtime::{Dirs, Owner, Result, RuntimeError, RuntimeEvent, lock_ignoring_poison};
 use directories::LabFile;
 use node::ProcessNode;
 use os_user::OsUser;
@@ -51,9 +51,9 @@ struct Machine {
 
 impl Machine {
     /// The command that starts a server with these settings; it logs to standard error.
-    fn server(&self, data: &Path, settings: &[&str]) -> Command {
-        let mut command = self.account.command(&self.programs.path("postgres"), data);
-        command.arg("-D").arg(data);
+    fn postgres_command(&self, data_dir: &Path, settings: &[&str]) -> Command {
+        let mut command = self.account.command(&self.programs.path("postgres"), data_dir);
+        command.arg("-D").arg(data_dir);
         for setting in settings.iter().chain(&["logging_collector=off", "log_destination=stderr"]) {
             command.args(["-c", setting]);
         }
@@ -78,16 +78,18 @@ impl ProcessRuntime {
     /// Creates the lab's directory, and nothing else yet.
     pub fn new(owner: Owner, dirs: &Dirs, programs: Programs) -> Result<Self> {
         if !super::owner::is_lab_id(&owner.lab) {
-            return Err(failed("create the lab", "its id isn't 8 hexadecimal digits"));
+            return Err(runtime_error("create the lab", "its id isn't 8 hexadecimal digits"));
         }
-        let account = OsUser::pick()?;
+        let account = OsUser::current_or_unprivileged()?;
         if !account.may_enter(programs.dir()).unwrap_or(false) {
             let why = format!("the servers' user may not enter {}", programs.dir().display());
-            return Err(failed("create the lab", why).with_hint("run replab as the user who owns these programs"));
+            return Err(
+                runtime_error("create the lab", why).with_hint("run replab as the user who owns these programs")
+            );
         }
-        let dirs = directories::choose(dirs, &account)?;
-        let lab = directories::labs(&dirs).join(&owner.lab);
-        let mode = account.open_mode();
+        let dirs = directories::choose_and_create_dirs(dirs, &account)?;
+        let lab = directories::labs_dir(&dirs).join(&owner.lab);
+        let mode = account.parent_dir_mode();
         directories::create_dir(&lab, mode).failed(format!("create {}", lab.display()))?;
         LabFile::write(&owner, &lab)?;
         for below in ["nodes", "trash"] {
@@ -106,13 +108,13 @@ impl ProcessRuntime {
         })
     }
 
-    pub fn dir(&self) -> &Path {
+    pub fn lab_dir(&self) -> &Path {
         &self.lab
     }
 
     fn node(&self, name: &NodeName) -> Result<Arc<ProcessNode>> {
-        let nodes = locked(&self.nodes);
-        nodes.get(name).cloned().ok_or_else(|| failed(format!("find {name}"), "this lab has no such node"))
+        let nodes = lock_ignoring_poison(&self.nodes);
+        nodes.get(name).cloned().ok_or_else(|| runtime_error(format!("find {name}"), "this lab has no such node"))
     }
 }
 
@@ -122,16 +124,16 @@ impl Drop for ProcessRuntime {
         if self.kept.load(Ordering::Relaxed) {
             return;
         }
-        for node in locked(&self.nodes).values() {
-            tree::kill(&node.dirs.data, DROP_TIMEOUT);
+        for node in lock_ignoring_poison(&self.nodes).values() {
+            tree::try_kill_all(&node.dirs.data, DROP_TIMEOUT);
             tree::release_shared_memory(&node.dirs.data);
         }
     }
 }
 
 /// An error whose cause is made safe for a terminal.
-fn failed(what: impl Into<String>, why: impl Display) -> RuntimeError {
-    RuntimeError::new(what, safe_prose(why.to_string().trim()))
+fn runtime_error(operation: impl Into<String>, why: impl Display) -> RuntimeError {
+    RuntimeError::new(operation, escape_keeping_newlines(why.to_string().trim()))
 }
 
 trait ProcessErrorContext<T> {
@@ -140,11 +142,11 @@ trait ProcessErrorContext<T> {
 
 impl<T, E: Display> ProcessErrorContext<T> for std::result::Result<T, E> {
     fn failed(self, what: impl Into<String>) -> Result<T> {
-        self.map_err(|error| failed(what, error))
+        self.map_err(|error| runtime_error(what, error))
     }
 }
 
 /// Runs work on a thread that may block. An error means that the work panicked.
-async fn blocking<T: Send + 'static>(what: &str, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.failed(what)
+async fn run_blocking<T: Send + 'static>(operation: &str, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    tokio::task::spawn_blocking(work).await.failed(operation)
 }

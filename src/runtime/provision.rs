@@ -10,7 +10,7 @@ use crate::model::NodeName;
 
 /// Whether a server with this exit code failed on its own: 1 is a fatal error or a failed startup process, 2 a
 /// missing configuration. (A clean stop gives 0, a killed server none or one from 128 on.)
-pub(super) fn is_own_failure(code: i64) -> bool {
+pub(super) fn is_server_error_exit_code(code: i64) -> bool {
     matches!(code, 1 | 2)
 }
 
@@ -38,7 +38,7 @@ impl NodePath {
     }
 
     /// Whether the name stays inside its directory.
-    pub(super) fn is_inside(&self) -> bool {
+    pub(super) fn stays_inside_its_dir(&self) -> bool {
         self.name().split('/').all(|part| !matches!(part, "" | "." | ".."))
     }
 }
@@ -99,8 +99,11 @@ pub struct JobOutput {
 /// Creates the nodes of a lab, fills and changes their files, and removes them.
 pub trait Provision: Nodes {
     /// Builds the templates that the cache lacks: one per version, settings and recipe.
-    fn prepare(&self, templates: &[TemplateSpec], progress: &ProgressSender)
-    -> impl Future<Output = Result<()>> + Send;
+    fn prepare_templates(
+        &self,
+        templates: &[TemplateSpec],
+        progress: &ProgressSender,
+    ) -> impl Future<Output = Result<()>> + Send;
     /// Creates a node with these files, but doesn't start it.
     fn create(
         &self,
@@ -109,21 +112,21 @@ pub trait Provision: Nodes {
         files: &[NodeFile],
     ) -> impl Future<Output = Result<()>> + Send;
     /// Adds or replaces files; the node may be running or not.
-    fn put(&self, node: &NodeName, files: &[NodeFile]) -> impl Future<Output = Result<()>> + Send;
+    fn write_files(&self, node: &NodeName, files: &[NodeFile]) -> impl Future<Output = Result<()>> + Send;
     /// Reads a file of a node; None when it isn't there.
     fn read(&self, node: &NodeName, node_path: &NodePath) -> impl Future<Output = Result<Option<String>>> + Send;
     /// Runs a PostgreSQL program once while the node is not running.
     fn run(&self, node: &NodeName, job: &NodeJob) -> impl Future<Output = Result<JobOutput>> + Send;
     /// Writes these files and starts the server for a moment: it will soon be stopped, worked on by `run`
     /// and started again, so a runtime may keep ready what that needs.
-    fn start_to_rework(&self, node: &NodeName, files: &[NodeFile]) -> impl Future<Output = Result<()>> + Send;
-    /// Whether the server that `start_to_rework` started has failed on its own: it ended with PostgreSQL's exit code of
+    fn start_temporarily(&self, node: &NodeName, files: &[NodeFile]) -> impl Future<Output = Result<()>> + Send;
+    /// Whether the server that `start_temporarily` started has failed on its own: it ended with PostgreSQL's exit code of
     /// a failure, not by a signal or a clean stop, and the container, if it has one, still runs.
-    fn has_failed(&self, node: &NodeName) -> impl Future<Output = Result<bool>> + Send;
+    fn has_server_exited_with_error(&self, node: &NodeName) -> impl Future<Output = Result<bool>> + Send;
     /// Removes the node, running or not, with all its data.
     fn destroy(&self, node: &NodeName) -> impl Future<Output = Result<()>> + Send;
     /// Removes everything of this lab: nodes, network, directories. Templates and images stay.
     fn destroy_all(&self) -> impl Future<Output = Result<()>> + Send;
     /// Lets the nodes outlive this program: dropping the runtime no longer kills them.
-    fn keep_running(&self) {}
+    fn keep_nodes_running_on_drop(&self) {}
 }

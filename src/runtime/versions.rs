@@ -28,13 +28,13 @@ impl VersionRequirement {
     }
 
     /// Whether any version that replab supports is accepted.
-    pub fn is_known(self) -> bool {
+    pub fn accepts_any_supported_version(self) -> bool {
         SUPPORTED.clone().any(|major| self.accepts(major))
     }
 }
 
 /// Checks a major version: an error if it is too old, a warning if it is newer than the tested ones.
-pub fn validate(major: u32) -> Result<Option<String>, String> {
+pub fn check_major_with_warning(major: u32) -> Result<Option<String>, String> {
     let (oldest, newest) = (SUPPORTED.start(), SUPPORTED.end());
     if major < *oldest {
         Err(format!("PostgreSQL {major} is too old: replab needs {oldest} or newer"))
@@ -82,9 +82,9 @@ mod tests {
 
     #[test]
     fn versions_are_validated() {
-        assert!(validate(14).is_err());
-        assert_eq!(validate(15), Ok(None));
-        assert_eq!(validate(19), Ok(None));
-        assert!(validate(20).expect("may work").is_some());
+        assert!(check_major_with_warning(14).is_err());
+        assert_eq!(check_major_with_warning(15), Ok(None));
+        assert_eq!(check_major_with_warning(19), Ok(None));
+        assert!(check_major_with_warning(20).expect("may work").is_some());
     }
 }

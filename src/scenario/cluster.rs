@@ -11,8 +11,8 @@ const NODES_MAX: usize = 17;
 const ROUND_TRIP_MAX: u64 = 2_000;
 
 /// The cluster of a lesson, without its settings.
-pub fn read(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Topology {
-    let Some(cluster) = file.table("cluster") else { return Topology::primary_with(2) };
+pub fn read_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Topology {
+    let Some(cluster) = file.table("cluster") else { return Topology::primary_with_standbys(2) };
     if cluster.has("node") {
         if let Some(key) = cluster.key_span("standbys") {
             reader.error(key, "either standbys = N or [[cluster.node]], not both");
@@ -21,17 +21,17 @@ pub fn read(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Topology {
         reader.error(key, "regions and groups belong to nodes: [[cluster.node]] with region = \"eu\" or group = \"a\"");
     }
     match cluster.number("standbys") {
-        None if cluster.has("node") => of_nodes(reader, &cluster),
-        standbys => Topology::primary_with(standbys.unwrap_or(2).min(16)),
+        None if cluster.has("node") => read_explicit_topology(reader, &cluster),
+        standbys => Topology::primary_with_standbys(standbys.unwrap_or(2).min(16)),
     }
 }
 
 /// A cluster that is listed node by node.
-pub fn of_nodes(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Topology {
-    let nodes = nodes(reader, cluster);
-    let distances = distances(reader, cluster);
-    let clients = cluster.text("clients").and_then(|text| region_name(reader, text));
-    let subscriptions = subscriptions(reader, cluster, &nodes);
+pub fn read_explicit_topology(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Topology {
+    let nodes = read_node_plans(reader, cluster);
+    let distances = read_region_distances(reader, cluster);
+    let clients = cluster.text("clients").and_then(|text| parse_region_name(reader, text));
+    let subscriptions = read_subscriptions(reader, cluster, &nodes);
     let topology = Topology { nodes, clients, distances, subscriptions, ..Topology::default() };
     let span = cluster.text("clients").map(|t| t.span).or_else(|| cluster.key_span("node")).unwrap_or(0..0);
     check_distances(reader, &topology, &span);
@@ -39,12 +39,12 @@ pub fn of_nodes(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Topolog
 }
 
 /// The name of a node or group in this field.
-fn name(reader: &mut FileReader<'_>, table: &TomlTable<'_>, field: &str) -> Option<(NodeName, Span)> {
+fn read_name_field(reader: &mut FileReader<'_>, table: &TomlTable<'_>, field: &str) -> Option<(NodeName, Span)> {
     reader.parse(table.text(field)?)
 }
 
 /// A name with capitals is an error, but is returned in lower case, so that no errors about missing regions follow from it.
-fn region_name(reader: &mut FileReader<'_>, name: SpannedText) -> Option<RegionName> {
+fn parse_region_name(reader: &mut FileReader<'_>, name: SpannedText) -> Option<RegionName> {
     let Ok(region) = name.text.to_ascii_lowercase().parse::<RegionName>() else {
         return reader.parse(name).map(|(region, _)| region);
     };
@@ -54,11 +54,11 @@ fn region_name(reader: &mut FileReader<'_>, name: SpannedText) -> Option<RegionN
     Some(region)
 }
 
-fn subscriptions(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>, nodes: &[NodePlan]) -> Vec<Subscription> {
+fn read_subscriptions(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>, nodes: &[NodePlan]) -> Vec<Subscription> {
     let mut found: Vec<Subscription> = Vec::new();
     for item in cluster.tables("subscription") {
         let mut group = |field| {
-            let (name, span) = name(reader, &item, field)?;
+            let (name, span) = read_name_field(reader, &item, field)?;
             if !nodes.iter().any(|node| node.group.as_ref() == Some(&name)) {
                 reader.error(span, format!("there is no group {name}: [[node]] with group = \"{name}\""));
                 return None;
@@ -77,11 +77,12 @@ fn subscriptions(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>, nodes: &[
     found
 }
 
-fn distances(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<Distance> {
+fn read_region_distances(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<Distance> {
     let mut found: Vec<Distance> = Vec::new();
     for item in cluster.tables("distance") {
-        let (texts, span) = (item.texts("between"), item.span("between").unwrap_or(0..0));
-        let regions: Vec<RegionName> = texts.iter().filter_map(|text| region_name(reader, text.clone())).collect();
+        let (texts, span) = (item.texts("between"), item.value_span("between").unwrap_or(0..0));
+        let regions: Vec<RegionName> =
+            texts.iter().filter_map(|text| parse_region_name(reader, text.clone())).collect();
         let Ok([a, b]) = <[RegionName; 2]>::try_from(regions) else {
             if texts.len() != 2 {
                 reader.error(span, "a distance is between two regions: between = [\"eu\", \"us\"]");
@@ -93,7 +94,7 @@ fn distances(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<Distan
         } else if found.iter().any(|d| d.is_between(&a, &b)) {
             reader.error(span, format!("{a} and {b}: their distance is already defined"));
         } else if let Some(round_trip) = item.text("round_trip") {
-            match table::time(&round_trip.text) {
+            match table::parse_duration_ms(&round_trip.text) {
                 Some(ms @ 1..=ROUND_TRIP_MAX) => found.push(Distance { between: [a, b], round_trip_us: ms * 1_000 }),
                 Some(_) => reader.error(round_trip.span, "a round trip must be between 1ms and 2s"),
                 None => {}
@@ -122,14 +123,16 @@ fn check_distances(reader: &mut FileReader<'_>, topology: &Topology, at: &Span) 
     }
 }
 
-fn nodes(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<NodePlan> {
+fn read_node_plans(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<NodePlan> {
     let mut plans: Vec<NodePlan> = Vec::new();
     if let Some(more) = cluster.items("node").get(NODES_MAX) {
         reader.error(more.span(), format!("a lab starts with at most {NODES_MAX} nodes"));
         return plans;
     }
     for item in cluster.tables("node") {
-        let (Some((node, span)), follows) = (name(reader, &item, "name"), name(reader, &item, "follows")) else {
+        let (Some((node, span)), follows) =
+            (read_name_field(reader, &item, "name"), read_name_field(reader, &item, "follows"))
+        else {
             continue;
         };
         if plans.iter().any(|p| p.name == node) {
@@ -138,7 +141,7 @@ fn nodes(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<NodePlan> 
         }
         let upstream = follows.as_ref().map(|(up, _)| up.clone());
         let above = plans.iter().find(|p| Some(&p.name) == upstream.as_ref());
-        let own_group = name(reader, &item, "group");
+        let own_group = read_name_field(reader, &item, "group");
         let group = own_group.as_ref().map(|(group, _)| group.clone()).or_else(|| above?.group.clone());
         if item.text("follows").is_none() {
             if plans.iter().any(|p| p.upstream.is_none() && p.group == group) {
@@ -155,7 +158,8 @@ fn nodes(reader: &mut FileReader<'_>, cluster: &TomlTable<'_>) -> Vec<NodePlan> 
         if let (Some((own, group_span)), Some(up)) = (own_group, above.filter(|up| up.group != group)) {
             reader.error(group_span, format!("{node} follows {}, which is not in the group {own}", up.name));
         }
-        let region = item.text("region").and_then(|text| region_name(reader, text)).or_else(|| above?.region.clone());
+        let region =
+            item.text("region").and_then(|text| parse_region_name(reader, text)).or_else(|| above?.region.clone());
         plans.push(NodePlan { name: node, upstream, group, region });
     }
     plans

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 
-use crate::model::basics::text::{is_unsafe_char, plural};
+use crate::model::basics::text::{count_with_noun, is_terminal_control_char};
 
 /// The severity of a diagnostic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl Diagnostic {
 const MAX_LINE_LEN: usize = 400;
 
 /// The line of this number, with a caret under `span`.
-fn render_snippet(number: usize, text: &str, span: Range<usize>) -> String {
+fn render_snippet(line_number: usize, text: &str, span: Range<usize>) -> String {
     let first = if text.len() > MAX_LINE_LEN {
         text.floor_char_boundary(span.start.saturating_sub(MAX_LINE_LEN / 4))
     } else {
@@ -73,14 +73,14 @@ fn render_snippet(number: usize, text: &str, span: Range<usize>) -> String {
         safe.char_indices().nth(characters).map_or(safe.len(), |(at, _)| at)
     };
     let caret = AnnotationKind::Primary.span(offset(span.start)..offset(span.end));
-    let snippet = Snippet::source(&safe).line_start(number).annotation(caret);
+    let snippet = Snippet::source(&safe).line_start(line_number).annotation(caret);
     // Without a title: the message is printed before it.
     Renderer::plain().render(&[Group::with_level(Level::ERROR).element(snippet)])
 }
 
 /// Replaces the characters that a terminal would act on.
 fn sanitize(text: &str) -> String {
-    text.replace(|c| is_unsafe_char(c) && !"\n\t".contains(c), "\u{fffd}")
+    text.replace(|c| is_terminal_control_char(c) && !"\n\t".contains(c), "\u{fffd}")
 }
 
 impl fmt::Display for Diagnostic {
@@ -107,9 +107,9 @@ impl Diagnostics {
     }
 
     /// How many there are of each kind, in words; None if there are none.
-    pub fn count(&self) -> Option<String> {
+    pub fn count_summary(&self) -> Option<String> {
         let count = |severity| self.shown.iter().filter(|diagnostic| diagnostic.severity == severity).count();
-        let some = |n: usize, word: &str| (n > 0).then(|| plural(n as u64, word));
+        let some = |n: usize, word: &str| (n > 0).then(|| count_with_noun(n as u64, word));
         let shown = [some(count(Severity::Error), "error"), some(count(Severity::Warning), "warning")];
         let unshown = (self.more > 0).then(|| format!("{} more not shown", self.more));
         let all: Vec<String> = shown.into_iter().chain([unshown]).flatten().collect();
@@ -123,7 +123,7 @@ impl fmt::Display for Diagnostics {
             write!(f, "{diagnostic}\n\n")?;
         }
         let file = self.shown.first().map_or("", |diagnostic| &diagnostic.file);
-        write!(f, "{file}: {}", self.count().unwrap_or_else(|| "no errors".to_owned()))
+        write!(f, "{file}: {}", self.count_summary().unwrap_or_else(|| "no errors".to_owned()))
     }
 }
 

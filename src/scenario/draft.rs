@@ -47,15 +47,15 @@ pub struct Draft {
 
 impl Draft {
     /// The file's text.
-    pub fn text(&self) -> String {
-        self.text_without(&BTreeMap::new()).0
+    pub fn to_toml(&self) -> String {
+        self.toml_and_step_line_numbers(&BTreeMap::new()).0
     }
 
     /// The text, with a comment instead of each step that `check` refuses, and a list of those. The error is an error outside the steps.
-    pub fn checked(&self) -> Result<(String, Vec<String>), String> {
+    pub fn to_valid_toml_and_omissions(&self) -> Result<(String, Vec<String>), String> {
         let mut left_out = BTreeMap::new();
         loop {
-            let (text, lines) = self.text_without(&left_out);
+            let (text, lines) = self.toml_and_step_line_numbers(&left_out);
             let diagnostics = check("export", &text).shown;
             let Some(error) = diagnostics.iter().find(|c| c.severity == Severity::Error) else {
                 let reasons = left_out.iter().map(|(n, why)| format!("{}: {why}", describe(&self.entries[*n])));
@@ -69,13 +69,15 @@ impl Draft {
     }
 
     /// The text, and the line at which each entry starts. `left_out` has indices of entries, with the reasons.
-    fn text_without(&self, left_out: &BTreeMap<usize, String>) -> (String, Vec<usize>) {
-        let mut text = self.head();
+    fn toml_and_step_line_numbers(&self, omitted_step_reasons: &BTreeMap<usize, String>) -> (String, Vec<usize>) {
+        let mut text = self.header_toml();
         let (mut line, mut lines) = (text.lines().count() + 1, Vec::new());
         for (n, entry) in self.entries.iter().enumerate() {
-            let piece = match left_out.get(&n) {
-                Some(why) => format!("# left out: {}\n# {}\n\n", one_line(&describe(entry)), one_line(why)),
-                None => step(entry, self.command_within_ms),
+            let piece = match omitted_step_reasons.get(&n) {
+                Some(why) => {
+                    format!("# left out: {}\n# {}\n\n", collapse_whitespace(&describe(entry)), collapse_whitespace(why))
+                }
+                None => step_toml(entry, self.command_within_ms),
             };
             lines.push(line);
             line += piece.lines().count();
@@ -84,55 +86,60 @@ impl Draft {
         (text, lines)
     }
 
-    fn head(&self) -> String {
-        let mut text = format!("title = {}\nsummary = {}\n\n", quoted(&self.title), quoted(&one_line(&self.summary)));
+    fn header_toml(&self) -> String {
+        let mut text = format!(
+            "title = {}\nsummary = {}\n\n",
+            quote_toml_string(&self.title),
+            quote_toml_string(&collapse_whitespace(&self.summary))
+        );
         let clients = self.topology.clients.as_ref();
         text.push_str(&clients.map_or(String::new(), |region| format!("[cluster]\nclients = \"{region}\"\n\n")));
-        text.extend(self.topology.nodes.iter().map(node));
-        text.extend(self.topology.distances.iter().map(distance));
-        text.extend(self.topology.subscriptions.iter().map(subscription));
-        let settings = self.topology.settings.iter().filter(|(name, _)| settings::is_allowed(name));
-        let settings: String = settings.map(|(name, value)| format!("{} = {}\n", key(name), quoted(value))).collect();
+        text.extend(self.topology.nodes.iter().map(node_toml));
+        text.extend(self.topology.distances.iter().map(distance_toml));
+        text.extend(self.topology.subscriptions.iter().map(subscription_toml));
+        let settings = self.topology.settings.iter().filter(|(name, _)| settings::is_setting_allowed(name));
+        let settings: String =
+            settings.map(|(name, value)| format!("{} = {}\n", toml_key(name), quote_toml_string(value))).collect();
         if !settings.is_empty() {
             text.push_str(&format!("[settings]\n{settings}\n"));
         }
-        text + &writer(&self.writer)
+        text + &writer_toml(&self.writer)
     }
 }
 
-fn node(plan: &NodePlan) -> String {
+fn node_toml(plan: &NodePlan) -> String {
     let line = |field, name: &Option<NodeName>| name.as_ref().map_or(String::new(), |n| format!("{field} = \"{n}\"\n"));
     let lines = [line("follows", &plan.upstream), line("group", &plan.group), line("region", &plan.region)].concat();
     format!("[[cluster.node]]\nname = \"{}\"\n{lines}\n", plan.name)
 }
 
-fn distance(of: &Distance) -> String {
+fn distance_toml(of: &Distance) -> String {
     let ([a, b], ms) = (&of.between, of.round_trip_us / 1_000);
     format!("[[cluster.distance]]\nbetween = [\"{a}\", \"{b}\"]\nround_trip = \"{ms}ms\"\n\n")
 }
 
-fn subscription(of: &Subscription) -> String {
-    let (from, to, origin) = (&of.from, &of.to, of.origin());
+fn subscription_toml(of: &Subscription) -> String {
+    let (from, to, origin) = (&of.from, &of.to, of.origin_option());
     format!("[[cluster.subscription]]\nfrom = \"{from}\"\nto = \"{to}\"\norigin = \"{origin}\"\n\n")
 }
 
 /// The name of an extension's setting has a dot in it.
-fn key(name: &str) -> String {
-    if name.contains('.') { quoted(name) } else { name.to_owned() }
+fn toml_key(name: &str) -> String {
+    if name.contains('.') { quote_toml_string(name) } else { name.to_owned() }
 }
 
-fn writer(plan: &WriterPlan) -> String {
+fn writer_toml(plan: &WriterPlan) -> String {
     let rate = match plan.rate {
         Rate::Max => "\"max\"".to_owned(),
         Rate::PerSecond(n) => n.to_string(),
     };
-    let (clients, level, paused) = (plan.clients, quoted(plan.level.word()), plan.paused);
+    let (clients, level, paused) = (plan.clients, quote_toml_string(plan.level.word()), plan.paused);
     format!("[writer]\nclients = {clients}\nrate = {rate}\ncommit = {level}\npaused = {paused}\n\n")
 }
 
-fn step(entry: &DraftStep, command_within_ms: Option<u64>) -> String {
+fn step_toml(entry: &DraftStep, command_within_ms: Option<u64>) -> String {
     let body = match entry {
-        DraftStep::Say(text) => format!("say = {}", quoted(text)),
+        DraftStep::Say(text) => format!("say = {}", quote_toml_string(text)),
         DraftStep::Pause(ms) => format!("pause = \"{ms}ms\""),
         DraftStep::Do { commands, together, may_fail } => {
             let flag = |on: &bool, name: &str| if *on { format!("\n{name} = true") } else { String::new() };
@@ -145,17 +152,17 @@ fn step(entry: &DraftStep, command_within_ms: Option<u64>) -> String {
             )
         }
         DraftStep::Wait { condition, within_ms } => {
-            format!("wait = {}\nwithin = \"{within_ms}ms\"", quoted(condition))
+            format!("wait = {}\nwithin = \"{within_ms}ms\"", quote_toml_string(condition))
         }
-        DraftStep::Expect(condition) => format!("expect = {}", quoted(condition)),
+        DraftStep::Expect(condition) => format!("expect = {}", quote_toml_string(condition)),
     };
     format!("[[step]]\n{body}\n\n")
 }
 
 fn format_commands(commands: &[Command]) -> String {
     match commands {
-        [one] => quoted(&one.to_string()),
-        many => format!("[{}]", many.iter().map(|c| quoted(&c.to_string())).collect::<Vec<_>>().join(", ")),
+        [one] => quote_toml_string(&one.to_string()),
+        many => format!("[{}]", many.iter().map(|c| quote_toml_string(&c.to_string())).collect::<Vec<_>>().join(", ")),
     }
 }
 
@@ -168,12 +175,12 @@ fn describe(entry: &DraftStep) -> String {
     }
 }
 
-fn one_line(text: &str) -> String {
+fn collapse_whitespace(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 /// A TOML string in which `${` begins no variable.
-fn quoted(text: &str) -> String {
+fn quote_toml_string(text: &str) -> String {
     toml::Value::String(text.replace("${", "$${")).to_string()
 }
 
@@ -189,7 +196,7 @@ mod tests {
         Draft {
             title: "T".into(),
             summary: "S".into(),
-            topology: Topology::primary_with(2),
+            topology: Topology::primary_with_standbys(2),
             entries: commands.iter().map(entry).collect(),
             ..Draft::default()
         }
@@ -199,7 +206,7 @@ mod tests {
     fn invalid_steps_are_omitted_and_reported() {
         let draft =
             draft(&["set work_mem '8MB'", "start s1", "kill s1", "start s1", "set archive_command 'x'", "verify"]);
-        let (text, out) = draft.checked().unwrap();
+        let (text, out) = draft.to_valid_toml_and_omissions().unwrap();
         assert_eq!(check("export", &text), Diagnostics::default(), "{text}");
         assert!(
             out.len() == 2 && out[0].starts_with("start s1: ") && out[1].starts_with("set archive_command"),
@@ -216,7 +223,7 @@ mod tests {
             DraftStep::Say(narration.to_owned()),
             DraftStep::Do { commands: vec![command.clone()], together: false, may_fail: true },
         ];
-        let text = Draft { entries, ..draft(&[]) }.text();
+        let text = Draft { entries, ..draft(&[]) }.to_toml();
         let lesson = parse("t", &text).unwrap_or_else(|e| panic!("{e}"));
         let kinds: Vec<_> = lesson.script.steps.iter().map(|s| s.kind.clone()).collect();
         assert_eq!(kinds, [StepKind::Say(narration.to_owned()), StepKind::Do(vec![command])]);

@@ -34,22 +34,22 @@ impl Default for Edition {
 }
 
 impl Edition {
-    fn has(self, step: &TomlTable<'_>) -> bool {
+    fn includes_step(self, step: &TomlTable<'_>) -> bool {
         step.number("since").is_none_or(|since| since <= self.major)
             && step.number("until").is_none_or(|until| self.major <= until)
             && (!step.has("solution") || step.numbers("solution").contains(&self.solution))
     }
 
     /// This edition first, and then all others of a lesson.
-    pub(super) fn with_others(self, majors: &BTreeSet<u32>, solutions: u32) -> Vec<Self> {
+    pub(super) fn all_editions_self_first(self, majors: &BTreeSet<u32>, solution_total: u32) -> Vec<Self> {
         let majors = once(self.major).chain(majors.iter().copied().filter(|major| *major != self.major));
-        let solutions = once(self.solution).chain((1..=solutions).filter(|solution| *solution != self.solution));
+        let solutions = once(self.solution).chain((1..=solution_total).filter(|solution| *solution != self.solution));
         solutions.flat_map(|solution| majors.clone().map(move |major| Self { major, solution })).collect()
     }
 }
 
 /// The major versions of PostgreSQL at which the steps change, and the one before the first change.
-pub(super) fn majors(reader: &mut FileReader<'_>, steps: &[TomlTable<'_>]) -> BTreeSet<u32> {
+pub(super) fn majors_where_steps_differ(reader: &mut FileReader<'_>, steps: &[TomlTable<'_>]) -> BTreeSet<u32> {
     let mut majors = BTreeSet::new();
     for step in steps {
         let (since, until) = (step.number("since"), step.number("until"));
@@ -86,7 +86,7 @@ pub(super) fn solution_count(reader: &mut FileReader<'_>, steps: &[TomlTable<'_>
 }
 
 /// Parses each step once, and gives it to the editions that have it. Returns no edition if the lesson is too long.
-pub(super) fn read(
+pub(super) fn read_steps_per_edition(
     reader: &mut FileReader<'_>,
     file: &TomlTable<'_>,
     vars: &Vars,
@@ -98,10 +98,10 @@ pub(super) fn read(
         return Vec::new();
     }
     let mut sequences: Vec<_> = editions.iter().map(|edition| (*edition, StepSequence::default())).collect();
-    for table in file.tables("step").iter().filter(|step| editions.iter().any(|edition| edition.has(step))) {
-        for round in steps::rounds(reader, table) {
+    for table in file.tables("step").iter().filter(|step| editions.iter().any(|edition| edition.includes_step(step))) {
+        for round in steps::read_repetitions(reader, table) {
             let parsed = steps::parse(reader, table, vars, round);
-            for (_, sequence) in sequences.iter_mut().filter(|(edition, _)| edition.has(table)) {
+            for (_, sequence) in sequences.iter_mut().filter(|(edition, _)| edition.includes_step(table)) {
                 sequence.push(reader, parsed.clone());
                 if sequence.steps.len() > STEPS_MAX {
                     reader.error(table.heading.clone(), too_many);
@@ -134,7 +134,7 @@ struct StepSequence {
 impl StepSequence {
     fn push(&mut self, reader: &mut FileReader<'_>, parsed: ParsedStep) {
         self.bytes += parsed.bytes;
-        self.annotations.add(parsed.annotations);
+        self.annotations.merge(parsed.annotations);
         if !parsed.has_action {
             return;
         }
@@ -174,7 +174,7 @@ impl StepSequence {
             holds: question.holds.take(),
             ..Step::new(format!("answer to: {}", question.name), StepKind::Reveal(asked))
         };
-        let answer = SpannedStep { marks: marks.clone(), ..SpannedStep::implied(step, next.unwrap_or(span)) };
+        let answer = SpannedStep { marks: marks.clone(), ..SpannedStep::implied_by_text(step, next.unwrap_or(span)) };
         self.steps.push(answer);
     }
 

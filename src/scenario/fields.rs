@@ -33,7 +33,7 @@ pub enum FieldKind {
 
 impl FieldKind {
     /// What is expected, for messages.
-    pub fn describe(self) -> String {
+    pub fn describe_expected_value(self) -> String {
         match self {
             Self::Text => "a text in quotes".to_owned(),
             Self::Texts => "a text in quotes, or several in brackets".to_owned(),
@@ -79,15 +79,20 @@ impl TableSchema {
     }
 }
 
-const fn required(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
+const fn required_field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
     Field { name, kind, required: true, with: &[], help }
 }
 
-const fn optional(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
+const fn optional_field(name: &'static str, kind: FieldKind, help: &'static str) -> Field {
     Field { name, kind, required: false, with: &[], help }
 }
 
-const fn for_actions(with: &'static [&'static str], name: &'static str, kind: FieldKind, help: &'static str) -> Field {
+const fn action_specific_field(
+    with: &'static [&'static str],
+    name: &'static str,
+    kind: FieldKind,
+    help: &'static str,
+) -> Field {
     Field { name, kind, required: false, with, help }
 }
 
@@ -112,42 +117,46 @@ pub const ANNOTATIONS: [&str; 3] = ["chapter", "hint", "note"];
 pub static LESSON: TableSchema = TableSchema {
     what: "a lesson",
     fields: &[
-        required("title", FieldKind::Text, "what it is called"),
-        required("summary", FieldKind::Text, "what one will see, in a line"),
-        optional("level", FieldKind::Text, "the intended audience"),
-        optional("minutes", FieldKind::Integer(1, 600), "how long it takes, with reading"),
-        optional("requires", FieldKind::Integer(10, 99), "the major version of PostgreSQL that it needs at least"),
-        optional("cluster", FieldKind::Table(&CLUSTER), "the nodes; p with two standbys when left out"),
-        optional("settings", FieldKind::Scalars, "PostgreSQL settings of every node"),
-        optional("writer", FieldKind::Table(&WRITER), "the writer's initial settings"),
-        optional("vars", FieldKind::Scalars, "what ${name} stands for in the texts of the steps"),
-        optional("step", FieldKind::Tables(&STEP), "the steps, in order"),
+        required_field("title", FieldKind::Text, "what it is called"),
+        required_field("summary", FieldKind::Text, "what one will see, in a line"),
+        optional_field("level", FieldKind::Text, "the intended audience"),
+        optional_field("minutes", FieldKind::Integer(1, 600), "how long it takes, with reading"),
+        optional_field(
+            "requires",
+            FieldKind::Integer(10, 99),
+            "the major version of PostgreSQL that it needs at least",
+        ),
+        optional_field("cluster", FieldKind::Table(&CLUSTER), "the nodes; p with two standbys when left out"),
+        optional_field("settings", FieldKind::Scalars, "PostgreSQL settings of every node"),
+        optional_field("writer", FieldKind::Table(&WRITER), "the writer's initial settings"),
+        optional_field("vars", FieldKind::Scalars, "what ${name} stands for in the texts of the steps"),
+        optional_field("step", FieldKind::Tables(&STEP), "the steps, in order"),
     ],
 };
 
 pub static TOPOLOGY: TableSchema = TableSchema {
     what: "a topology",
     fields: &[
-        optional("node", FieldKind::Tables(&NODE), "the nodes, upstream first"),
+        optional_field("node", FieldKind::Tables(&NODE), "the nodes, upstream first"),
         CLIENTS,
         DISTANCES,
         SUBSCRIPTIONS,
-        optional("settings", FieldKind::Scalars, "PostgreSQL settings of every node"),
+        optional_field("settings", FieldKind::Scalars, "PostgreSQL settings of every node"),
     ],
 };
 
 static CLUSTER: TableSchema = TableSchema {
     what: "the cluster",
     fields: &[
-        optional("standbys", FieldKind::Integer(0, 16), "primary p and this many standbys s1, s2, ..."),
-        optional("node", FieldKind::Tables(&NODE), "or node by node, upstream first"),
+        optional_field("standbys", FieldKind::Integer(0, 16), "primary p and this many standbys s1, s2, ..."),
+        optional_field("node", FieldKind::Tables(&NODE), "or node by node, upstream first"),
         CLIENTS,
         DISTANCES,
         SUBSCRIPTIONS,
     ],
 };
 
-const SUBSCRIPTIONS: Field = optional(
+const SUBSCRIPTIONS: Field = optional_field(
     "subscription",
     FieldKind::Tables(&SUBSCRIPTION),
     "which group gets what another one writes (logical replication)",
@@ -156,9 +165,9 @@ const SUBSCRIPTIONS: Field = optional(
 static SUBSCRIPTION: TableSchema = TableSchema {
     what: "a subscription",
     fields: &[
-        required("from", FieldKind::Text, "the group that publishes"),
-        required("to", FieldKind::Text, "the group that subscribes"),
-        optional(
+        required_field("from", FieldKind::Text, "the group that publishes"),
+        required_field("to", FieldKind::Text, "the group that subscribes"),
+        optional_field(
             "origin",
             FieldKind::Word(&["none", "any"]),
             "none: only what is written there itself (PostgreSQL 16 and later); any: also what it got from others",
@@ -167,161 +176,183 @@ static SUBSCRIPTION: TableSchema = TableSchema {
 };
 
 const CLIENTS: Field =
-    optional("clients", FieldKind::Text, "the clients' region; default: that of the initial primary");
-const DISTANCES: Field = optional("distance", FieldKind::Tables(&DISTANCE), "the distances between regions");
+    optional_field("clients", FieldKind::Text, "the clients' region; default: that of the initial primary");
+const DISTANCES: Field = optional_field("distance", FieldKind::Tables(&DISTANCE), "the distances between regions");
 
 static DISTANCE: TableSchema = TableSchema {
     what: "a distance",
     fields: &[
-        required("between", FieldKind::List, "the two regions"),
-        required("round_trip", FieldKind::Time, "the round-trip time, up to 2s"),
+        required_field("between", FieldKind::List, "the two regions"),
+        required_field("round_trip", FieldKind::Time, "the round-trip time, up to 2s"),
     ],
 };
 
 static NODE: TableSchema = TableSchema {
     what: "a node",
     fields: &[
-        required("name", FieldKind::Text, "its name: a-z, 0-9 and _, a letter first"),
-        optional("follows", FieldKind::Text, "the node it follows; omit for the primary"),
-        optional(
+        required_field("name", FieldKind::Text, "its name: a-z, 0-9 and _, a letter first"),
+        optional_field("follows", FieldKind::Text, "the node it follows; omit for the primary"),
+        optional_field(
             "group",
             FieldKind::Text,
             "its group, where the lab has several: each has a primary and clients of its own",
         ),
-        optional("region", FieldKind::Text, "its region; default: that of its upstream"),
+        optional_field("region", FieldKind::Text, "its region; default: that of its upstream"),
     ],
 };
 
 static WRITER: TableSchema = TableSchema {
     what: "the writer",
     fields: &[
-        optional("clients", FieldKind::Integer(0, 64), "how many clients write"),
-        optional("rate", FieldKind::Rate, "writes per second over all clients, or \"max\""),
-        optional("commit", FieldKind::Word(CommitLevel::WORDS), "synchronous_commit of its sessions"),
-        optional("paused", FieldKind::Flag, "whether it starts paused"),
+        optional_field("clients", FieldKind::Integer(0, 64), "how many clients write"),
+        optional_field("rate", FieldKind::Rate, "writes per second over all clients, or \"max\""),
+        optional_field("commit", FieldKind::Word(CommitLevel::WORDS), "synchronous_commit of its sessions"),
+        optional_field("paused", FieldKind::Flag, "whether it starts paused"),
     ],
 };
 
 pub static STEP: TableSchema = TableSchema {
     what: "a step",
     fields: &[
-        optional("say", FieldKind::Text, "narration in markdown; the first line is its heading"),
-        optional("observe", FieldKind::Text, "highlights the effect of an action, in markdown; stays until it is read"),
-        optional("do", FieldKind::Texts, "commands, each when the one before it is done"),
-        optional(
+        optional_field("say", FieldKind::Text, "narration in markdown; the first line is its heading"),
+        optional_field(
+            "observe",
+            FieldKind::Text,
+            "highlights the effect of an action, in markdown; stays until it is read",
+        ),
+        optional_field("do", FieldKind::Texts, "commands, each when the one before it is done"),
+        optional_field(
             "wait",
             FieldKind::Text,
             "continues when the condition holds; if it doesn't in time, the lesson ends there",
         ),
-        optional("expect", FieldKind::Text, "the condition must hold: now, within a time, and then during a time"),
-        optional(
+        optional_field(
+            "expect",
+            FieldKind::Text,
+            "the condition must hold: now, within a time, and then during a time",
+        ),
+        optional_field(
             "ask",
             FieldKind::Text,
             "a question, answered before the next text or at the end: predict, watch, compare",
         ),
-        optional(
+        optional_field(
             "sql",
             FieldKind::Text,
             "SQL on a node, and what it must give; an error that isn't expected ends the lesson",
         ),
-        optional("pause", FieldKind::Time, "waits that long; the cluster keeps running"),
-        optional(
+        optional_field("pause", FieldKind::Time, "waits that long; the cluster keeps running"),
+        optional_field(
             "task",
             FieldKind::Text,
             "what the learner is to reach, in markdown: it stays until the goal is reached",
         ),
-        optional("chapter", FieldKind::Text, "a chapter of that name starts here"),
-        optional("hint", FieldKind::Texts, "hints for the learner, the mildest first"),
-        optional("note", FieldKind::Text, "shown only to the presenter"),
-        optional("name", FieldKind::Text, "what the step is called in reports"),
-        optional(
+        optional_field("chapter", FieldKind::Text, "a chapter of that name starts here"),
+        optional_field("hint", FieldKind::Texts, "hints for the learner, the mildest first"),
+        optional_field("note", FieldKind::Text, "shown only to the presenter"),
+        optional_field("name", FieldKind::Text, "what the step is called in reports"),
+        optional_field(
             "since",
             FieldKind::Integer(10, 99),
             "the step runs only on this major version of PostgreSQL and later ones",
         ),
-        optional(
+        optional_field(
             "until",
             FieldKind::Integer(10, 99),
             "the step runs only on this major version of PostgreSQL and earlier ones",
         ),
-        optional(
+        optional_field(
             "solution",
             FieldKind::Integers(1, SOLUTIONS_MAX),
             "the step belongs to this solution (or these solutions) of the task above; learners find their own",
         ),
-        optional("repeat", FieldKind::Integer(1, 1000), "the step runs this many times; ${n} is the number, from 1"),
-        optional("each", FieldKind::List, "the step runs once for each; ${it} is the text"),
-        for_actions(
+        optional_field(
+            "repeat",
+            FieldKind::Integer(1, 1000),
+            "the step runs this many times; ${n} is the number, from 1",
+        ),
+        optional_field("each", FieldKind::List, "the step runs once for each; ${it} is the text"),
+        action_specific_field(
             &TEXTS,
             "at",
             FieldKind::List,
             "what to look at: nodes and parts of the screen; of ask: with the answer",
         ),
-        for_actions(
+        action_specific_field(
             &TEXTS,
             "show",
             FieldKind::List,
             "the metrics that the text mentions, shown with it: \"waiting\", \"lsn(p)\"; of ask: with the answer",
         ),
-        for_actions(
+        action_specific_field(
             &["observe", "ask"],
             "holds",
             FieldKind::Text,
             "a condition that must hold while the text is read; of ask: while the answer is",
         ),
-        for_actions(
+        action_specific_field(
             &["do"],
             "you",
             FieldKind::Flag,
             "the learner gives this one command; the program says how, and Space lets the lab do it",
         ),
-        for_actions(
+        action_specific_field(
             &["say", "observe"],
             "tool",
             FieldKind::Word(&TOOLS),
             "a key that the text introduces; the program says which key it is and what it shows",
         ),
-        for_actions(&["do"], "together", FieldKind::Flag, "all the commands at once"),
-        for_actions(
+        action_specific_field(&["do"], "together", FieldKind::Flag, "all the commands at once"),
+        action_specific_field(
             &["do", "sql"],
             "refused",
             FieldKind::Text,
             "a part of the message with which the lab or PostgreSQL must refuse",
         ),
-        for_actions(&["do"], "may_fail", FieldKind::Flag, "commands may be refused or fail; the lesson continues"),
-        for_actions(
+        action_specific_field(
+            &["do"],
+            "may_fail",
+            FieldKind::Flag,
+            "commands may be refused or fail; the lesson continues",
+        ),
+        action_specific_field(
             &["task"],
             "hides_journal",
             FieldKind::Flag,
             "earlier journal entries stay hidden until the goal is reached",
         ),
-        for_actions(
+        action_specific_field(
             &["task"],
             "goal",
             FieldKind::Texts,
             "conditions: the goal is reached when all of them hold at once",
         ),
-        for_actions(
+        action_specific_field(
             &["do", "wait", "expect", "sql", "task"],
             "within",
             FieldKind::Time,
             "the time it may take; of do: each command; of task: the goal, after the last step of a solution",
         ),
-        for_actions(&["expect", "task"], "during", FieldKind::Time, "how long it must then hold"),
-        for_actions(&["ask"], "choices", FieldKind::List, "what can be answered, 2 to 9"),
-        for_actions(&["ask"], "answer", FieldKind::Integer(1, 9), "which of them is right, from 1"),
-        for_actions(&["ask"], "why", FieldKind::Text, "the explanation, in markdown: shown with the answer"),
-        for_actions(&["sql"], "on", FieldKind::Text, "the node; a session that is open knows it"),
-        for_actions(
+        action_specific_field(&["expect", "task"], "during", FieldKind::Time, "how long it must then hold"),
+        action_specific_field(&["ask"], "choices", FieldKind::List, "what can be answered, 2 to 9"),
+        action_specific_field(&["ask"], "answer", FieldKind::Integer(1, 9), "which of them is right, from 1"),
+        action_specific_field(&["ask"], "why", FieldKind::Text, "the explanation, in markdown: shown with the answer"),
+        action_specific_field(&["sql"], "on", FieldKind::Text, "the node; a session that is open knows it"),
+        action_specific_field(
             &["sql"],
             "session",
             FieldKind::Text,
             "the persistent session it runs in; default: a temporary one",
         ),
-        for_actions(&["sql"], "background", FieldKind::Flag, "the lesson continues while it runs; needs a session"),
-        for_actions(&["sql"], "value", FieldKind::Scalar, "it must give one row with this one value"),
-        for_actions(&["sql"], "rows", FieldKind::Rows, "it must give exactly these rows"),
-        for_actions(&["sql"], "error", FieldKind::Text, "it must fail with this SQLSTATE"),
-        for_actions(&["sql"], "notice", FieldKind::Text, "a notice or warning must have this in it"),
+        action_specific_field(
+            &["sql"],
+            "background",
+            FieldKind::Flag,
+            "the lesson continues while it runs; needs a session",
+        ),
+        action_specific_field(&["sql"], "value", FieldKind::Scalar, "it must give one row with this one value"),
+        action_specific_field(&["sql"], "rows", FieldKind::Rows, "it must give exactly these rows"),
+        action_specific_field(&["sql"], "error", FieldKind::Text, "it must fail with this SQLSTATE"),
+        action_specific_field(&["sql"], "notice", FieldKind::Text, "a notice or warning must have this in it"),
     ],
 };

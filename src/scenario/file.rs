@@ -7,43 +7,46 @@ use crate::model::lab::messages::WriterPlan;
 use crate::model::lessons::script::Script;
 use crate::model::nodes::topology::Topology;
 use crate::scenario::edition::{self, Edition};
-use crate::scenario::table::{TomlTable, scalar, unquoted};
+use crate::scenario::table::{TomlTable, scalar_as_setting_text, span_without_quotes};
 use crate::scenario::tree::FileReader;
 use crate::scenario::{Diagnostics, Scenario, cluster, fields, flow, settings, vars};
 
 /// Reads a lesson with the steps of this edition; None if there is an error. The diagnostics cover the steps of all editions:
 /// of every PostgreSQL version and of every built-in solution.
-pub fn scenario(name: &str, source: &str, edition: Edition) -> (Option<Scenario>, Diagnostics) {
+pub fn parse_scenario(name: &str, source: &str, edition: Edition) -> (Option<Scenario>, Diagnostics) {
     let mut reader = FileReader::new(name, source);
-    let tree = reader.tree(&fields::LESSON);
-    let lesson =
-        tree.and_then(|tree| lesson(&mut reader, name, &TomlTable { source, fields: &tree, heading: 0..0 }, edition));
+    let tree = reader.parse_and_check_toml(&fields::LESSON);
+    let lesson = tree
+        .and_then(|tree| read_lesson(&mut reader, name, &TomlTable { source, fields: &tree, heading: 0..0 }, edition));
     reader.finish(lesson)
 }
 
-pub fn topology(name: &str, source: &str) -> Result<Topology, Diagnostics> {
+pub fn parse_topology(name: &str, source: &str) -> Result<Topology, Diagnostics> {
     let mut reader = FileReader::new(name, source);
-    let topology = reader.tree(&fields::TOPOLOGY).map(|tree| {
+    let topology = reader.parse_and_check_toml(&fields::TOPOLOGY).map(|tree| {
         let file = TomlTable { source, fields: &tree, heading: 0..0 };
-        let topology = cluster::of_nodes(&mut reader, &file);
+        let topology = cluster::read_explicit_topology(&mut reader, &file);
         if topology.nodes.is_empty() && !reader.has_errors() {
             reader.error(0..0, "a topology has at least one [[node]]");
         }
-        with_settings(&mut reader, &file, topology)
+        add_settings_to_topology(&mut reader, &file, topology)
     });
     let (topology, diagnostics) = reader.finish(topology);
     topology.ok_or(diagnostics)
 }
 
-fn lesson(reader: &mut FileReader<'_>, name: &str, file: &TomlTable<'_>, requested: Edition) -> Option<Scenario> {
-    let topology = cluster::read(reader, file);
-    let topology = with_settings(reader, file, topology);
+fn read_lesson(reader: &mut FileReader<'_>, name: &str, file: &TomlTable<'_>, requested: Edition) -> Option<Scenario> {
+    let topology = cluster::read_topology(reader, file);
+    let topology = add_settings_to_topology(reader, file, topology);
     let vars = vars::read(reader, file);
     let steps = file.tables("step");
-    let (majors, solutions) = (edition::majors(reader, &steps), edition::solution_count(reader, &steps));
+    let (majors, solutions) =
+        (edition::majors_where_steps_differ(reader, &steps), edition::solution_count(reader, &steps));
     let [title, summary, level] = ["title", "summary", "level"].map(|f| file.text(f).map_or(String::new(), |t| t.text));
     let mut scripts = BTreeMap::new();
-    for (edition, mut steps) in edition::read(reader, file, &vars, requested.with_others(&majors, solutions)) {
+    for (edition, mut steps) in
+        edition::read_steps_per_edition(reader, file, &vars, requested.all_editions_self_first(&majors, solutions))
+    {
         flow::check(reader, &topology, &mut steps);
         if edition.solution == requested.solution {
             let steps = steps.into_iter().map(|placed| placed.step).collect();
@@ -57,7 +60,7 @@ fn lesson(reader: &mut FileReader<'_>, name: &str, file: &TomlTable<'_>, request
         by_version: scripts.clone().into_iter().filter(|(major, _)| majors.contains(major)).collect(),
         script: scripts.remove(&requested.major)?,
         topology,
-        writer: writer(file),
+        writer: read_writer_plan(file),
         level,
         minutes: file.number("minutes"),
         requires: file.number("requires"),
@@ -66,15 +69,15 @@ fn lesson(reader: &mut FileReader<'_>, name: &str, file: &TomlTable<'_>, request
 }
 
 /// Adds the file's `[settings]` to its cluster, and checks them.
-fn with_settings(reader: &mut FileReader<'_>, file: &TomlTable<'_>, topology: Topology) -> Topology {
+fn add_settings_to_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>, topology: Topology) -> Topology {
     let Some(given) = file.table("settings") else { return topology };
-    let topology = Topology { settings: given.scalars(), ..topology };
-    let too_low = topology.too_low();
+    let topology = Topology { settings: given.scalar_fields_as_text(), ..topology };
+    let too_low = topology.too_low_settings();
     for (key, value) in given.fields {
-        let (name, span) = (key.get_ref(), unquoted(file.source, value.span()));
-        let value = scalar(value.get_ref()).unwrap_or_default();
-        if reader.only_counts() && !settings::is_allowed(name) {
-            reader.count_unshown();
+        let (name, span) = (key.get_ref(), span_without_quotes(file.source, value.span()));
+        let value = scalar_as_setting_text(value.get_ref()).unwrap_or_default();
+        if reader.is_error_limit_reached() && !settings::is_setting_allowed(name) {
+            reader.count_omitted_diagnostic();
         } else if let Err(why) = settings::check_name(name) {
             reader.error(key.span(), why);
         } else if let Err((severity, why)) = settings::check_value(name, &value, SettingContext::Start) {
@@ -90,7 +93,7 @@ fn with_settings(reader: &mut FileReader<'_>, file: &TomlTable<'_>, topology: To
     topology
 }
 
-fn writer(file: &TomlTable<'_>) -> WriterPlan {
+fn read_writer_plan(file: &TomlTable<'_>) -> WriterPlan {
     let mut plan = WriterPlan::default();
     let Some(writer) = file.table("writer") else { return plan };
     plan.paused = writer.flag("paused");

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::model::NodeName;
-use crate::model::commands::{Command, Sql, nearest};
+use crate::model::commands::{Command, Sql, closest_spelling};
 use crate::model::lessons::condition::Condition;
 use crate::model::lessons::script::StepKind;
 use crate::model::nodes::topology::Topology;
@@ -31,7 +31,7 @@ pub fn check(reader: &mut FileReader<'_>, topology: &Topology, steps: &mut [Span
     let run = DryRun::new(topology);
     let mut checker = FlowChecker { reader, topology, run, sessions: BTreeMap::new(), closed: BTreeSet::new() };
     for placed in steps.iter_mut() {
-        checker.step(placed);
+        checker.check_step(placed);
     }
     check_learner_has_action(reader, steps);
 }
@@ -48,32 +48,32 @@ fn check_learner_has_action(reader: &mut FileReader<'_>, steps: &[SpannedStep]) 
 }
 
 impl FlowChecker<'_, '_> {
-    fn step(&mut self, placed: &mut SpannedStep) {
+    fn check_step(&mut self, placed: &mut SpannedStep) {
         let span = placed.span.clone();
         // A step that must be refused may be wrong.
         let may_be_wrong = placed.step.refused.is_some();
-        for NodeRef { node, span, part } in placed.marks.named(&placed.step) {
+        for NodeRef { node, span, part } in placed.marks.referenced_nodes(&placed.step) {
             match part {
                 _ if self.run.all_nodes.iter().any(|known| known.as_str() == node) => {}
                 Some(part) => {
                     let text = format!("there is no part of the screen called {node}; did you mean `{part}`?");
                     self.reader.error(span, text);
                 }
-                None => self.unknown_node(&node, &span),
+                None => self.report_unknown_node(&node, &span),
             }
         }
         if let Some(condition) = &placed.step.holds {
-            self.condition(condition, &placed.marks.holds);
-            self.run.learn(condition);
+            self.check_condition(condition, &placed.marks.holds);
+            self.run.assume_condition_holds(condition);
         }
         match &mut placed.step.kind {
             StepKind::Do(commands) | StepKind::Together(commands) => {
                 for (command, span) in commands.iter().zip(&placed.spans) {
                     if !may_be_wrong {
-                        self.command(command, span, placed.step.may_fail);
+                        self.check_command(command, span, placed.step.may_fail);
                     } else if commands.len() > 1 {
                         // Only one of them must be refused.
-                        self.run.play(command, true);
+                        self.run.simulate_command(command, true);
                     }
                 }
             }
@@ -82,31 +82,31 @@ impl FlowChecker<'_, '_> {
                 if let Sql { node, session: Some(session), .. } = &mut query.sql
                     && !(may_be_wrong && placed.names_node)
                 {
-                    self.open_or_resolve(node, session, placed.names_node, &at);
+                    self.open_session_or_fill_in_node(node, session, placed.names_node, &at);
                 }
                 if !placed.named {
-                    placed.step.name = steps::name_of_kind(&StepKind::Sql(query.clone()));
+                    placed.step.name = steps::default_step_name(&StepKind::Sql(query.clone()));
                 }
                 if !may_be_wrong {
-                    self.node(&query.sql.node, &on, false);
-                    self.run.run_sql(&query.sql);
+                    self.check_node_exists(&query.sql.node, &on, false);
+                    self.run.simulate_sql(&query.sql);
                 }
             }
             StepKind::Wait { condition, .. } => {
-                self.condition(condition, &span);
-                self.run.learn(condition);
+                self.check_condition(condition, &span);
+                self.run.assume_condition_holds(condition);
                 if !placed.timed {
                     self.reader.warning(span, "a wait without a deadline: add within = \"10s\", or what it may take");
                 }
             }
             StepKind::Expect { condition, .. } => {
-                self.condition(condition, &span);
-                self.run.learn(condition);
+                self.check_condition(condition, &span);
+                self.run.assume_condition_holds(condition);
             }
             StepKind::Goal { conditions, .. } => {
                 for (condition, span) in conditions.iter().zip(&placed.spans) {
-                    self.condition(condition, span);
-                    self.run.learn(condition);
+                    self.check_condition(condition, span);
+                    self.run.assume_condition_holds(condition);
                 }
             }
             StepKind::Say(_)
@@ -118,13 +118,19 @@ impl FlowChecker<'_, '_> {
         }
     }
 
-    fn open_or_resolve(&mut self, node: &mut NodeName, session: &NodeName, names_node: bool, span: &Range<usize>) {
-        match (self.sessions.get(session), names_node) {
+    fn open_session_or_fill_in_node(
+        &mut self,
+        node: &mut NodeName,
+        session: &NodeName,
+        step_names_node: bool,
+        span: &Range<usize>,
+    ) {
+        match (self.sessions.get(session), step_names_node) {
             (None, true) => {
                 self.sessions.insert(session.clone(), node.clone());
             }
             (None, false) => {
-                let hint = nearest(session.as_str(), self.sessions.keys().map(NodeName::as_str));
+                let hint = closest_spelling(session.as_str(), self.sessions.keys().map(NodeName::as_str));
                 let hint = hint.map_or_else(
                     || "its first step says where: on = \"p\"".to_owned(),
                     |n| format!("did you mean `{n}`?"),
@@ -145,26 +151,26 @@ impl FlowChecker<'_, '_> {
     fn check_session_node(&mut self, node: &NodeName, session: &NodeName, span: &Range<usize>) {
         let closed = self.closed.remove(session);
         match self.sessions.get(session) {
-            Some(at) if at != node && self.run.runs(at) && !closed => {
+            Some(at) if at != node && self.run.is_certainly_running(at) && !closed => {
                 self.reader.error(span.clone(), format!("session {session} is on {at}, not on {node}"));
             }
             _ => drop(self.sessions.insert(session.clone(), node.clone())),
         }
     }
 
-    fn condition(&mut self, condition: &Condition, span: &Range<usize>) {
-        if let Some(why) = condition.lint().or_else(|| self.group(condition)) {
+    fn check_condition(&mut self, condition: &Condition, span: &Range<usize>) {
+        if let Some(why) = condition.why_always_true_or_false().or_else(|| self.condition_group_error(condition)) {
             self.reader.error(span.clone(), why);
         }
         let node = condition.node().map(NodeName::as_str);
-        for name in node.into_iter().chain(condition.named()) {
+        for name in node.into_iter().chain(condition.expected_primary_name()) {
             if !self.run.all_nodes.iter().any(|known| known.as_str() == name) {
-                self.unknown_node(name, span);
+                self.report_unknown_node(name, span);
             }
         }
-        if let Some(session) = condition.of_session() {
+        if let Some(session) = condition.session_argument() {
             if !self.sessions.contains_key(session) {
-                let name_span = self.reader.span_of(span, session.as_str());
+                let name_span = self.reader.span_of_word_within(span, session.as_str());
                 self.reader.error(name_span, format!("session {session} is queried before it is opened"));
             } else if condition.expected_word() == Some("closed") {
                 self.closed.insert(session.clone());
@@ -173,16 +179,16 @@ impl FlowChecker<'_, '_> {
     }
 
     /// What is wrong with the group that a condition names, or doesn't name.
-    fn group(&self, condition: &Condition) -> Option<String> {
+    fn condition_group_error(&self, condition: &Condition) -> Option<String> {
         let groups = self.topology.groups();
         let names: Vec<&str> = groups.iter().flatten().filter(|_| groups.len() > 1).map(NodeName::as_str).collect();
-        let quantity = condition.quantity();
+        let quantity = condition.quantity_name();
         match condition.group().map(NodeName::as_str) {
             Some(_) if names.is_empty() => Some(format!("`{quantity}` takes no node")),
             Some(name) if !names.contains(&name) => {
                 Some(format!("there is no group {name}; the groups are {}", names.join(", ")))
             }
-            None if condition.is_per_group() && !names.is_empty() => {
+            None if condition.needs_group_name() && !names.is_empty() => {
                 let choices: Vec<String> = names.iter().map(|name| format!("`{quantity}({name})`")).collect();
                 Some(format!("of which group? {}", choices.join(" or ")))
             }
@@ -190,10 +196,11 @@ impl FlowChecker<'_, '_> {
         }
     }
 
-    fn unknown_node(&mut self, node: &str, span: &Range<usize>) {
-        let name_span = self.reader.span_of(span, node);
-        let names: Vec<&str> = self.run.names().map(NodeName::as_str).collect();
-        let near = nearest(node, names.iter().copied()).map_or(String::new(), |n| format!("; did you mean `{n}`?"));
+    fn report_unknown_node(&mut self, node: &str, span: &Range<usize>) {
+        let name_span = self.reader.span_of_word_within(span, node);
+        let names: Vec<&str> = self.run.node_names().map(NodeName::as_str).collect();
+        let near =
+            closest_spelling(node, names.iter().copied()).map_or(String::new(), |n| format!("; did you mean `{n}`?"));
         let node: String = node.chars().take(40).collect();
         let gone = self.run.all_nodes.iter().any(|known| known.as_str() == node);
         let gone = if gone { "no longer a node" } else { "no node" };
@@ -201,22 +208,22 @@ impl FlowChecker<'_, '_> {
     }
 
     /// A command that may fail may name a node that was removed.
-    fn node(&mut self, node: &NodeName, span: &Range<usize>, may_fail: bool) {
+    fn check_node_exists(&mut self, node: &NodeName, span: &Range<usize>, may_fail: bool) {
         let gone = may_fail && self.run.all_nodes.contains(node);
-        if !gone && !self.run.names().any(|name| name == node) {
-            self.unknown_node(node.as_str(), span);
+        if !gone && !self.run.node_names().any(|name| name == node) {
+            self.report_unknown_node(node.as_str(), span);
         }
     }
 
-    fn command(&mut self, command: &Command, span: &Range<usize>, may_fail: bool) {
+    fn check_command(&mut self, command: &Command, span: &Range<usize>, may_fail: bool) {
         let names = command.facts().names;
         for node in &names {
-            self.node(node, span, may_fail);
+            self.check_node_exists(node, span, may_fail);
         }
-        if !names.iter().all(|node| self.run.names().any(|name| name == node)) {
+        if !names.iter().all(|node| self.run.node_names().any(|name| name == node)) {
             return;
         }
-        if !may_fail && let Some(why) = refusal::certain_refusal(&self.run, command) {
+        if !may_fail && let Some(why) = refusal::reason_if_certainly_refused(&self.run, command) {
             return self.reader.error(span.clone(), why);
         }
         if *command == Command::HEAL && self.run.is_fault_free() {
@@ -229,6 +236,6 @@ impl FlowChecker<'_, '_> {
             self.sessions.clear();
             self.closed.clear();
         }
-        self.run.play(command, may_fail);
+        self.run.simulate_command(command, may_fail);
     }
 }

@@ -9,12 +9,12 @@ use std::path::Path;
 pub fn open(path: &Path) -> io::Result<File> {
     let kind = fs::metadata(path)?.file_type();
     if !kind.is_file() {
-        return Err(io::Error::other(format!("it is {}, not a regular file", name_of(kind))));
+        return Err(io::Error::other(format!("it is {}, not a regular file", describe_file_type(kind))));
     }
     File::open(path)
 }
 
-fn name_of(kind: FileType) -> &'static str {
+fn describe_file_type(kind: FileType) -> &'static str {
     match kind {
         kind if kind.is_dir() => "a directory",
         kind if kind.is_fifo() => "a pipe",

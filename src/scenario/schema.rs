@@ -8,16 +8,17 @@ const NEEDS: [(&str, &[&str]); 3] =
     [("ask", &["choices", "answer", "why"]), ("background", &["session"]), ("task", &["goal"])];
 
 /// The schema of a lesson, in draft 7: taplo and other editors of TOML read no later one.
-pub fn schema() -> Value {
-    let mut schema = table(&LESSON);
+pub fn lesson_json_schema() -> Value {
+    let mut schema = table_json_schema(&LESSON);
     schema["$schema"] = json!("http://json-schema.org/draft-07/schema#");
     schema["title"] = json!("A scenario of replab");
     schema["description"] = json!("One TOML file, one lesson. docs/scenario-format.md says more.");
     schema
 }
 
-fn table(shape: &TableSchema) -> Value {
-    let mut properties: Map<String, Value> = shape.fields.iter().map(|f| (f.name.to_owned(), field(f))).collect();
+fn table_json_schema(shape: &TableSchema) -> Value {
+    let mut properties: Map<String, Value> =
+        shape.fields.iter().map(|f| (f.name.to_owned(), field_json_schema(f))).collect();
     for (alias, standard) in ALIASES {
         if let Some(mut property) = properties.get(standard).cloned() {
             property["description"] = json!(format!("deprecated: use `{standard}`"));
@@ -55,31 +56,33 @@ fn add_step_rules(schema: &mut Value, shape: &TableSchema) {
     }
 }
 
-fn field(field: &Field) -> Value {
-    let mut schema = kind(field.kind);
+fn field_json_schema(field: &Field) -> Value {
+    let mut schema = field_kind_json_schema(field.kind);
     schema["description"] = json!(field.help);
     schema
 }
 
-fn kind(of: FieldKind) -> Value {
+fn field_kind_json_schema(of: FieldKind) -> Value {
     let scalar = json!({ "type": ["string", "number", "boolean"] });
     match of {
         FieldKind::Text => json!({ "type": "string" }),
         FieldKind::Time => json!({ "type": "string", "examples": ["5s", "250ms", "1m 30s"] }),
-        FieldKind::Texts => json!({ "anyOf": [{ "type": "string" }, kind(FieldKind::List)] }),
+        FieldKind::Texts => json!({ "anyOf": [{ "type": "string" }, field_kind_json_schema(FieldKind::List)] }),
         FieldKind::List => json!({ "type": "array", "items": { "type": "string" }, "minItems": 1 }),
         FieldKind::Integer(from, to) => json!({ "type": "integer", "minimum": from, "maximum": to }),
         FieldKind::Integers(from, to) => {
-            let one = kind(FieldKind::Integer(from, to));
+            let one = field_kind_json_schema(FieldKind::Integer(from, to));
             json!({ "anyOf": [one, { "type": "array", "items": one, "minItems": 1 }] })
         }
         FieldKind::Flag => json!({ "type": "boolean" }),
         FieldKind::Scalar => scalar,
         FieldKind::Word(words) => json!({ "type": "string", "enum": words }),
-        FieldKind::Rate => json!({ "anyOf": [{ "const": "max" }, kind(FieldKind::Integer(1, 1_000_000))] }),
+        FieldKind::Rate => {
+            json!({ "anyOf": [{ "const": "max" }, field_kind_json_schema(FieldKind::Integer(1, 1_000_000))] })
+        }
         FieldKind::Rows => json!({ "type": "array", "items": { "type": "array", "items": scalar } }),
         FieldKind::Scalars => json!({ "type": "object", "additionalProperties": scalar }),
-        FieldKind::Table(shape) => table(shape),
-        FieldKind::Tables(shape) => json!({ "type": "array", "items": table(shape) }),
+        FieldKind::Table(shape) => table_json_schema(shape),
+        FieldKind::Tables(shape) => json!({ "type": "array", "items": table_json_schema(shape) }),
     }
 }

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use crate::model::basics::units::{self, SIZES, TIMES};
-use crate::model::commands::{SettingContext, nearest};
+use crate::model::commands::{SettingContext, closest_spelling};
 use crate::scenario::diagnostic::Severity;
 
 const TABLE: &str = include_str!("settings.tsv");
 
-static SETTINGS: LazyLock<BTreeMap<&str, SettingInfo<'_>>> = LazyLock::new(|| TABLE.lines().filter_map(read).collect());
+static SETTINGS: LazyLock<BTreeMap<&str, SettingInfo<'_>>> =
+    LazyLock::new(|| TABLE.lines().filter_map(parse_setting_info_line).collect());
 
 /// Settings that a lesson may not change: they run programs, load code or move the server.
 const FORBIDDEN_SETTINGS: &[&str] = &[
@@ -63,7 +64,7 @@ struct SettingInfo<'a> {
     words: &'a str,
 }
 
-fn read(line: &str) -> Option<(&str, SettingInfo<'_>)> {
+fn parse_setting_info_line(line: &str) -> Option<(&str, SettingInfo<'_>)> {
     let [name, kind, unit, least, greatest, change, words] = line.split('\t').collect::<Vec<_>>()[..] else {
         return None;
     };
@@ -71,21 +72,21 @@ fn read(line: &str) -> Option<(&str, SettingInfo<'_>)> {
 }
 
 /// Like [`check_name`], but doesn't search for a similar name, which takes time.
-pub fn is_allowed(name: &str) -> bool {
+pub fn is_setting_allowed(name: &str) -> bool {
     let lower = name.to_ascii_lowercase();
     !FORBIDDEN_SETTINGS.contains(&lower.as_str()) && (lower.contains('.') || SETTINGS.contains_key(lower.as_str()))
 }
 
 /// Refuses settings that PostgreSQL doesn't have or a lesson may not change. A name with a dot belongs to an extension.
 pub fn check_name(name: &str) -> Result<(), String> {
-    if is_allowed(name) {
+    if is_setting_allowed(name) {
         return Ok(());
     }
     let lower = name.to_ascii_lowercase();
     if FORBIDDEN_SETTINGS.contains(&lower.as_str()) {
         return Err(format!("`{name}` can't be set by a lesson: it runs programs, loads code or moves the server"));
     }
-    Err(match nearest(&lower, SETTINGS.keys().copied()) {
+    Err(match closest_spelling(&lower, SETTINGS.keys().copied()) {
         Some(near) => format!("PostgreSQL has no setting `{name:.40}`; did you mean `{near}`?"),
         None => format!("PostgreSQL has no setting `{name:.40}`"),
     })
@@ -135,15 +136,16 @@ impl SettingInfo<'_> {
         if value.strip_prefix('0').is_some_and(|rest| rest.starts_with(other)) || has_exponent(value) {
             return Ok(());
         }
-        let (digits, unit) = units::split(value);
+        let (digits, unit) = units::split_number_and_unit(value);
         // Some sizes are counted in pages of 8 kB.
         let (base, pages) = if self.unit == "8kB" { ("kB", 8) } else { (self.unit, 1) };
-        let known = [SIZES, TIMES].into_iter().find(|known| units::factor(known, base).is_some()).unwrap_or_default();
-        let scale = match (unit, units::factor(known, unit), units::factor(known, base)) {
+        let known =
+            [SIZES, TIMES].into_iter().find(|known| units::unit_factor(known, base).is_some()).unwrap_or_default();
+        let scale = match (unit, units::unit_factor(known, unit), units::unit_factor(known, base)) {
             ("", ..) => 1.0,
             (_, Some(this), Some(base)) => this as f64 / (base * pages) as f64,
             _ if known.is_empty() => return Err("a plain number".to_owned()),
-            _ => return Err(format!("a number with one of {}", units::names(known))),
+            _ => return Err(format!("a number with one of {}", units::list_unit_names(known))),
         };
         let Ok(number) = digits.parse::<f64>() else { return Err("a number".to_owned()) };
         // PostgreSQL rounds integers.
@@ -206,7 +208,7 @@ mod tests {
             match part {
                 None => assert_eq!(message, None, "{name} = {value}"),
                 Some(part) => {
-                    assert!(message.as_ref().is_some_and(|s| s.contains(part)), "{name} = {value}: {message:?}")
+                    assert!(message.as_ref().is_some_and(|s| s.contains(part)), "{name} = {value}: {message:?}");
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! Steps with their positions in the file, for diagnostics.
 
-use crate::model::commands::nearest;
+use crate::model::commands::closest_spelling;
 use crate::model::lessons::script::{HighlightTarget, SCREEN_PARTS, Step};
 use crate::scenario::table::Span;
 
@@ -23,7 +23,7 @@ pub struct SpannedStep {
 
 impl SpannedStep {
     /// A step that the file has only as a part of this text.
-    pub fn implied(step: Step, span: &Span) -> Self {
+    pub fn implied_by_text(step: Step, span: &Span) -> Self {
         let (span, spans, marks) = (span.clone(), Vec::new(), TextSpans::default());
         Self { step, span, spans, marks, named: true, timed: true, names_node: false }
     }
@@ -48,11 +48,11 @@ pub struct NodeRef {
 
 impl TextSpans {
     /// The nodes that `at` and `show` name.
-    pub fn named(&self, step: &Step) -> Vec<NodeRef> {
+    pub fn referenced_nodes(&self, step: &Step) -> Vec<NodeRef> {
         let mut named = Vec::new();
         for (spot, span) in step.highlights.iter().zip(&self.at) {
             if let HighlightTarget::Node(node) = spot {
-                let part = nearest(node.as_str(), SCREEN_PARTS.iter().map(|(word, _)| *word));
+                let part = closest_spelling(node.as_str(), SCREEN_PARTS.iter().map(|(word, _)| *word));
                 named.push(NodeRef { node: node.to_string(), span: span.clone(), part });
             }
         }

@@ -44,7 +44,7 @@ pub struct Annotations {
 }
 
 impl Annotations {
-    pub fn add(&mut self, later: Self) {
+    pub fn merge(&mut self, later: Self) {
         self.chapter = later.chapter.or(self.chapter.take());
         self.hints.extend(later.hints);
         self.notes.extend(later.notes);
@@ -55,7 +55,7 @@ impl Annotations {
 /// One repetition of a step. A repeated step has the variable `n` or `it`, with this value.
 type Repetition = Option<(&'static str, String)>;
 
-pub fn rounds(reader: &mut FileReader<'_>, step: &TomlTable<'_>) -> Vec<Repetition> {
+pub fn read_repetitions(reader: &mut FileReader<'_>, step: &TomlTable<'_>) -> Vec<Repetition> {
     match (step.number("repeat"), step.key_span("each")) {
         (Some(_), Some(each)) => {
             reader.error(each, "either repeat or each, not both");
@@ -66,7 +66,7 @@ pub fn rounds(reader: &mut FileReader<'_>, step: &TomlTable<'_>) -> Vec<Repetiti
         (None, Some(_)) => {
             let texts = step.texts("each");
             for text in &texts {
-                vars::refuse_nested(reader, text);
+                vars::refuse_nested_variable(reader, text);
             }
             texts.into_iter().take(STEPS_MAX + 1).map(|t| Some(("it", t.text))).collect()
         }
@@ -79,14 +79,14 @@ pub fn parse(reader: &mut FileReader<'_>, table: &TomlTable<'_>, vars: &Vars, ro
     vars.extend(round.map(|(name, value)| (name.into(), value.into())));
     let mut parser = StepParser { reader, table, vars, bytes: 0 };
     let annotations = Annotations {
-        hints: parser.texts("hint").into_iter().map(|t| t.text).collect(),
-        notes: parser.string("note").into_iter().collect(),
-        chapter: parser.string("chapter"),
+        hints: parser.expanded_texts("hint").into_iter().map(|t| t.text).collect(),
+        notes: parser.expanded_string("note").into_iter().collect(),
+        chapter: parser.expanded_string("chapter"),
         heading: table.heading.clone(),
     };
-    let placed = parser.step();
+    let placed = parser.parse_step();
     let task = placed.as_ref().filter(|placed| matches!(placed.step.kind, StepKind::Task(_)));
-    let goal = task.map(|task| parser.goal(&task.span));
+    let goal = task.map(|task| parser.parse_task_goal(&task.span));
     ParsedStep { annotations, has_action: ACTIONS.iter().any(|a| table.has(a)), placed, goal, bytes: parser.bytes }
 }
 
@@ -99,51 +99,51 @@ struct StepParser<'r, 'a> {
 }
 
 impl StepParser<'_, '_> {
-    fn expand(&mut self, SpannedText { text, span }: SpannedText) -> Option<SpannedText> {
-        let wrong = |(name, why)| self.reader.error(self.reader.span_of(&span, name), why);
+    fn expand_vars(&mut self, SpannedText { text, span }: SpannedText) -> Option<SpannedText> {
+        let wrong = |(name, why)| self.reader.error(self.reader.span_of_word_within(&span, name), why);
         let text = vars::expand(&text, &self.vars).map_err(wrong).ok()?;
         self.bytes += text.len();
         Some(SpannedText { text, span })
     }
 
-    fn text(&mut self, field: &str) -> Option<SpannedText> {
-        self.expand(self.table.text(field)?)
+    fn expanded_text(&mut self, field: &str) -> Option<SpannedText> {
+        self.expand_vars(self.table.text(field)?)
     }
 
-    fn texts(&mut self, field: &str) -> Vec<SpannedText> {
-        self.table.texts(field).into_iter().filter_map(|text| self.expand(text)).collect()
+    fn expanded_texts(&mut self, field: &str) -> Vec<SpannedText> {
+        self.table.texts(field).into_iter().filter_map(|text| self.expand_vars(text)).collect()
     }
 
-    fn string(&mut self, field: &str) -> Option<String> {
-        Some(self.text(field)?.text)
+    fn expanded_string(&mut self, field: &str) -> Option<String> {
+        Some(self.expanded_text(field)?.text)
     }
 
-    fn trimmed(&mut self, field: &str) -> Option<String> {
-        Some(self.string(field)?.trim().to_owned())
+    fn trimmed_string(&mut self, field: &str) -> Option<String> {
+        Some(self.expanded_string(field)?.trim().to_owned())
     }
 
-    fn value<T: FromStr<Err: ToString>>(&mut self, field: &str) -> Option<T> {
-        let text = self.text(field)?;
+    fn parse_field<T: FromStr<Err: ToString>>(&mut self, field: &str) -> Option<T> {
+        let text = self.expanded_text(field)?;
         Some(self.reader.parse(text)?.0)
     }
 
-    fn values<T: FromStr<Err: ToString>>(&mut self, texts: Vec<SpannedText>) -> (Vec<T>, Vec<Span>) {
+    fn parse_texts<T: FromStr<Err: ToString>>(&mut self, texts: Vec<SpannedText>) -> (Vec<T>, Vec<Span>) {
         texts.into_iter().filter_map(|text| self.reader.parse(text)).unzip()
     }
 
     /// An invalid time was already reported by `check_shape`, unless a variable made it wrong.
-    fn time(&mut self, field: &str) -> Option<u64> {
+    fn parse_duration_ms(&mut self, field: &str) -> Option<u64> {
         let has_variables = self.table.text(field)?.text.contains("${");
-        let text = self.text(field)?;
-        let time = table::time(&text.text);
+        let text = self.expanded_text(field)?;
+        let time = table::parse_duration_ms(&text.text);
         if time.is_none() && has_variables {
-            self.reader.error(text.span, format!("`{field}` is {}", FieldKind::Time.describe()));
+            self.reader.error(text.span, format!("`{field}` is {}", FieldKind::Time.describe_expected_value()));
         }
         time
     }
 
     /// The step's one action. Reports none or several, and fields that belong to other actions.
-    fn action(&mut self) -> Option<&'static str> {
+    fn find_action_field(&mut self) -> Option<&'static str> {
         let table = self.table;
         let actions: Vec<&str> = ACTIONS.into_iter().filter(|action| table.has(action)).collect();
         let [action] = actions[..] else {
@@ -168,48 +168,49 @@ impl StepParser<'_, '_> {
         Some(action)
     }
 
-    fn step(&mut self) -> Option<SpannedStep> {
-        let (table, action) = (self.table, self.action()?);
-        let span = table::unquoted(table.source, table.span(action)?);
+    fn parse_step(&mut self) -> Option<SpannedStep> {
+        let (table, action) = (self.table, self.find_action_field()?);
+        let span = table::span_without_quotes(table.source, table.value_span(action)?);
         let mut spans = Vec::new();
         let kind = match action {
             "say" => {
-                let text = self.trimmed("say")?;
+                let text = self.trimmed_string("say")?;
                 if text.is_empty() {
                     self.reader.warning(span.clone(), "there is nothing to read here");
                 }
                 StepKind::Say(text)
             }
-            "observe" => StepKind::Observe(self.trimmed("observe")?),
+            "observe" => StepKind::Observe(self.trimmed_string("observe")?),
             "do" => {
                 let commands;
-                (commands, spans) = self.commands()?;
+                (commands, spans) = self.parse_commands()?;
                 if table.flag("together") { StepKind::Together(commands) } else { StepKind::Do(commands) }
             }
-            "wait" => {
-                StepKind::Wait { condition: self.value("wait")?, within_ms: self.time("within").unwrap_or(WITHIN_MS) }
-            }
-            "expect" => StepKind::Expect {
-                condition: self.value("expect")?,
-                within_ms: self.time("within").unwrap_or(0),
-                during_ms: self.time("during").unwrap_or(0),
+            "wait" => StepKind::Wait {
+                condition: self.parse_field("wait")?,
+                within_ms: self.parse_duration_ms("within").unwrap_or(WITHIN_MS),
             },
-            "ask" => StepKind::Ask(self.question(&span)?),
+            "expect" => StepKind::Expect {
+                condition: self.parse_field("expect")?,
+                within_ms: self.parse_duration_ms("within").unwrap_or(0),
+                during_ms: self.parse_duration_ms("during").unwrap_or(0),
+            },
+            "ask" => StepKind::Ask(self.parse_question(&span)?),
             "sql" => {
                 spans = ["on", "session"].map(|field| table.text(field).map_or(span.clone(), |t| t.span)).to_vec();
-                StepKind::Sql(self.query(&span)?)
+                StepKind::Sql(self.parse_query(&span)?)
             }
-            "task" => StepKind::Task(self.trimmed("task")?),
-            _ => StepKind::Pause(self.time("pause")?),
+            "task" => StepKind::Task(self.trimmed_string("task")?),
+            _ => StepKind::Pause(self.parse_duration_ms("pause")?),
         };
-        let name = self.string("name").unwrap_or_else(|| name_of_kind(&kind));
+        let name = self.expanded_string("name").unwrap_or_else(|| default_step_name(&kind));
         let mut step = Step {
-            refused: self.string("refused"),
+            refused: self.expanded_string("refused"),
             may_fail: table.flag("may_fail"),
-            within_ms: if action == "do" { self.time("within") } else { None },
-            holds: self.value("holds"),
+            within_ms: if action == "do" { self.parse_duration_ms("within") } else { None },
+            holds: self.parse_field("holds"),
             by_learner: table.flag("you"),
-            tool: self.string("tool"),
+            tool: self.expanded_string("tool"),
             is_solution: table.has("solution"),
             hides_journal: table.flag("hides_journal"),
             ..Step::new(name, kind)
@@ -219,42 +220,42 @@ impl StepParser<'_, '_> {
             self.reader.error(span.clone(), why);
         }
         let mut marks = TextSpans { holds: table.text("holds").map_or(0..0, |text| text.span), ..TextSpans::default() };
-        let (at, show) = (self.texts("at"), self.texts("show"));
-        (step.highlights, marks.at) = self.values(at);
-        (step.show, marks.show) = self.values(show);
+        let (at, show) = (self.expanded_texts("at"), self.expanded_texts("show"));
+        (step.highlights, marks.at) = self.parse_texts(at);
+        (step.show, marks.show) = self.parse_texts(show);
         let [named, timed, names_node] = ["name", "within", "on"].map(|field| table.has(field));
         Some(SpannedStep { step, span, spans, marks, named, timed, names_node })
     }
 
-    fn goal(&mut self, task: &Span) -> SpannedStep {
-        let texts = self.texts("goal");
+    fn parse_task_goal(&mut self, task_span: &Span) -> SpannedStep {
+        let texts = self.expanded_texts("goal");
         if texts.is_empty() {
-            self.reader.error(task.clone(), "a task needs its goal: goal = \"waiting = 0\"");
+            self.reader.error(task_span.clone(), "a task needs its goal: goal = \"waiting = 0\"");
         }
-        let (conditions, spans) = self.values(texts);
-        let within_ms = self.time("within").unwrap_or(GOAL_WITHIN_MS);
-        let kind = StepKind::Goal { conditions, within_ms, during_ms: self.time("during").unwrap_or(0) };
-        SpannedStep { spans, ..SpannedStep::implied(Step::new("the goal is reached", kind), task) }
+        let (conditions, spans) = self.parse_texts(texts);
+        let within_ms = self.parse_duration_ms("within").unwrap_or(GOAL_WITHIN_MS);
+        let kind = StepKind::Goal { conditions, within_ms, during_ms: self.parse_duration_ms("during").unwrap_or(0) };
+        SpannedStep { spans, ..SpannedStep::implied_by_text(Step::new("the goal is reached", kind), task_span) }
     }
 
-    fn commands(&mut self) -> Option<(Vec<Command>, Vec<Span>)> {
-        let texts = self.texts("do");
+    fn parse_commands(&mut self) -> Option<(Vec<Command>, Vec<Span>)> {
+        let texts = self.expanded_texts("do");
         if let Some(more) = texts.get(STEPS_MAX) {
             self.reader.error(more.span.clone(), format!("a step has at most {STEPS_MAX} commands"));
             return None;
         }
         let count = texts.len();
-        let (commands, spans): (Vec<_>, Vec<_>) = texts.into_iter().filter_map(|text| self.command(text)).unzip();
+        let (commands, spans): (Vec<_>, Vec<_>) = texts.into_iter().filter_map(|text| self.parse_command(text)).unzip();
         (commands.len() == count && count > 0).then_some((commands, spans))
     }
 
-    fn command(&mut self, text: SpannedText) -> Option<(Command, Span)> {
-        if self.reader.only_counts() && !Command::starts_with_verb(&text.text) {
-            self.reader.count_unshown();
+    fn parse_command(&mut self, text: SpannedText) -> Option<(Command, Span)> {
+        if self.reader.is_error_limit_reached() && !Command::starts_with_verb(&text.text) {
+            self.reader.count_omitted_diagnostic();
             return None;
         }
         let (command, span) = self.reader.parse::<Command>(text)?;
-        if let Some(setting) = command.setting() {
+        if let Some(setting) = command.changed_setting() {
             self.check_setting(&span, setting);
         }
         Some((command, span))
@@ -263,16 +264,16 @@ impl StepParser<'_, '_> {
     fn check_setting(&mut self, span: &Span, (name, value, when): (&str, &str, SettingContext)) {
         let may_be_wrong = self.table.has("refused") || self.table.has("may_fail");
         if let Err(why) = settings::check_name(name) {
-            self.reader.error(self.reader.span_of(span, name), why);
+            self.reader.error(self.reader.span_of_word_within(span, name), why);
         } else if !may_be_wrong && let Err((severity, why)) = settings::check_value(name, value, when) {
-            self.reader.report(self.reader.span_of(span, value), why, severity);
+            self.reader.report(self.reader.span_of_word_within(span, value), why, severity);
         }
     }
 
-    fn question(&mut self, span: &Span) -> Option<QuizQuestion> {
-        let text = self.trimmed("ask")?;
-        let choices: Vec<String> = self.texts("choices").into_iter().map(|t| t.text).collect();
-        let why = self.trimmed("why");
+    fn parse_question(&mut self, span: &Span) -> Option<QuizQuestion> {
+        let text = self.trimmed_string("ask")?;
+        let choices: Vec<String> = self.expanded_texts("choices").into_iter().map(|t| t.text).collect();
+        let why = self.trimmed_string("why");
         if text.is_empty() {
             self.reader.error(span.clone(), "the question is empty");
         }
@@ -280,9 +281,9 @@ impl StepParser<'_, '_> {
         if !missing.is_empty() {
             self.reader.error(span.clone(), format!("a question without {}", missing.join(", ")));
         }
-        if let Some(choices_span) = self.table.span("choices") {
+        if let Some(choices_span) = self.table.value_span("choices") {
             if let Some((_, twice)) = choices.iter().enumerate().find(|(n, choice)| choices[..*n].contains(choice)) {
-                self.reader.error(self.reader.span_of(&choices_span, twice), "two choices are the same");
+                self.reader.error(self.reader.span_of_word_within(&choices_span, twice), "two choices are the same");
             }
             if !(2..=9).contains(&choices.len()) {
                 self.reader.error(choices_span, "a question has 2 to 9 choices");
@@ -292,20 +293,20 @@ impl StepParser<'_, '_> {
         let (answer, why) = (self.table.number("answer")?.checked_sub(1)? as usize, why?);
         if answer >= choices.len() {
             let message = format!("there are {} choices; answer is one of 1 to {0}", choices.len());
-            self.reader.error(self.table.span("answer")?, message);
+            self.reader.error(self.table.value_span("answer")?, message);
             return None;
         }
         Some(QuizQuestion { text, choices, answer, why })
     }
 
-    fn query(&mut self, span: &Span) -> Option<LessonQuery> {
-        let (table, text) = (self.table, self.trimmed("sql")?);
+    fn parse_query(&mut self, span: &Span) -> Option<LessonQuery> {
+        let (table, text) = (self.table, self.trimmed_string("sql")?);
         if text.is_empty() {
             self.reader.error(span.clone(), "there is no SQL here");
             return None;
         }
-        let session = self.session();
-        let node = self.text("on").map(|text| Some(self.reader.parse(text)?.0));
+        let session = self.parse_session_name();
+        let node = self.expanded_text("on").map(|text| Some(self.reader.parse(text)?.0));
         let background = table.flag("background");
         if background && !table.has("session") {
             let why = "background SQL needs a session, so that it can be checked later";
@@ -326,13 +327,13 @@ impl StepParser<'_, '_> {
         Some(LessonQuery {
             sql: Sql { node, session, text },
             background,
-            within_ms: self.time("within"),
+            within_ms: self.parse_duration_ms("within"),
             expected: wanted,
         })
     }
 
-    fn session(&mut self) -> Option<NodeName> {
-        let SpannedText { text, span } = self.text("session")?;
+    fn parse_session_name(&mut self) -> Option<NodeName> {
+        let SpannedText { text, span } = self.expanded_text("session")?;
         text.parse().map_err(|_| self.reader.error(span, SESSION_NAME_RULE)).ok()
     }
 
@@ -342,18 +343,18 @@ impl StepParser<'_, '_> {
             self.reader.error(span.clone(), "either value or rows, not both");
         }
         let cells = |row: &DeValue<'_>| -> Vec<String> {
-            row.as_array().into_iter().flatten().filter_map(|cell| table::cell(cell.get_ref())).collect()
+            row.as_array().into_iter().flatten().filter_map(|cell| table::scalar_as_sql_text(cell.get_ref())).collect()
         };
-        let mut rows = match one.and_then(table::cell) {
+        let mut rows = match one.and_then(table::scalar_as_sql_text) {
             Some(value) => Some(vec![vec![value]]),
             None => many.map(|rows| rows.iter().map(|row| cells(row.get_ref())).collect()),
         };
-        let value_span = self.table.span("value").or(self.table.span("rows")).unwrap_or(span.clone());
+        let value_span = self.table.value_span("value").or(self.table.value_span("rows")).unwrap_or(span.clone());
         for cell in rows.iter_mut().flatten().flatten() {
             let text = SpannedText { text: std::mem::take(cell), span: value_span.clone() };
-            *cell = self.expand(text).map_or(String::new(), |t| t.text);
+            *cell = self.expand_vars(text).map_or(String::new(), |t| t.text);
         }
-        let error = self.text("error");
+        let error = self.expanded_text("error");
         if let Some(SpannedText { text, span }) = &error {
             if rows.is_some() {
                 self.reader.error(span.clone(), "a failing statement returns no rows: either error or value and rows");
@@ -362,7 +363,7 @@ impl StepParser<'_, '_> {
                 self.reader.error(span.clone(), "an SQLSTATE has five of 0-9 and A-Z, like \"25006\"");
             }
         }
-        ExpectedResult { rows, error: error.map(|t| t.text), notice: self.string("notice") }
+        ExpectedResult { rows, error: error.map(|t| t.text), notice: self.expanded_string("notice") }
     }
 }
 
@@ -371,7 +372,7 @@ fn is_sqlstate(text: &str) -> bool {
 }
 
 /// The default name of a step.
-pub fn name_of_kind(kind: &StepKind) -> String {
+pub fn default_step_name(kind: &StepKind) -> String {
     let short = |text: &str| format!("{:.80}", text.replace(['*', '`'], ""));
     let heading = |text: &str| short(text.lines().next().unwrap_or_default().trim_start_matches(['#', ' ']));
     // The question itself is the last sentence.

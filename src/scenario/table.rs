@@ -36,7 +36,7 @@ impl<'t> TomlTable<'t> {
     }
 
     /// The position of a field's value.
-    pub fn span(&self, field: &str) -> Option<Span> {
+    pub fn value_span(&self, field: &str) -> Option<Span> {
         self.fields.get(field).map(Spanned::span)
     }
 
@@ -46,7 +46,7 @@ impl<'t> TomlTable<'t> {
     }
 
     /// The items of an array, or the one value of a field that is no array.
-    fn one_or_more(&self, field: &str) -> &'t [Spanned<DeValue<'t>>] {
+    fn items_or_single_value(&self, field: &str) -> &'t [Spanned<DeValue<'t>>] {
         let Some(value) = self.fields.get(field) else { return &[] };
         value.get_ref().as_array().map_or(std::slice::from_ref(value), |items| items)
     }
@@ -75,22 +75,22 @@ impl<'t> TomlTable<'t> {
 
     /// One text, or several.
     pub fn texts(&self, field: &str) -> Vec<SpannedText> {
-        self.one_or_more(field).iter().filter_map(|item| self.as_text(item)).collect()
+        self.items_or_single_value(field).iter().filter_map(|item| self.as_text(item)).collect()
     }
 
     fn as_text(&self, value: &Spanned<DeValue<'_>>) -> Option<SpannedText> {
         // The file may have been written on Windows.
         let text = value.get_ref().as_str()?.replace("\r\n", "\n");
-        Some(SpannedText { text, span: unquoted(self.source, value.span()) })
+        Some(SpannedText { text, span: span_without_quotes(self.source, value.span()) })
     }
 
     pub fn number(&self, field: &str) -> Option<u32> {
-        number(self.value(field)?)
+        value_as_u32(self.value(field)?)
     }
 
     /// One number, or several.
     pub fn numbers(&self, field: &str) -> Vec<u32> {
-        self.one_or_more(field).iter().filter_map(|item| number(item.get_ref())).collect()
+        self.items_or_single_value(field).iter().filter_map(|item| value_as_u32(item.get_ref())).collect()
     }
 
     /// False if the field is missing.
@@ -98,17 +98,17 @@ impl<'t> TomlTable<'t> {
         self.value(field).and_then(DeValue::as_bool).unwrap_or(false)
     }
 
-    /// All fields that hold a [`scalar`].
-    pub fn scalars(&self) -> BTreeMap<String, String> {
+    /// All fields that hold a [`scalar_as_setting_text`].
+    pub fn scalar_fields_as_text(&self) -> BTreeMap<String, String> {
         self.fields
             .iter()
-            .filter_map(|(key, value)| Some((key.get_ref().to_string(), scalar(value.get_ref())?)))
+            .filter_map(|(key, value)| Some((key.get_ref().to_string(), scalar_as_setting_text(value.get_ref())?)))
             .collect()
     }
 }
 
 /// The position of a value without its quotes, if it has any.
-pub fn unquoted(source: &str, span: Span) -> Span {
+pub fn span_without_quotes(source: &str, span: Span) -> Span {
     let raw = source.get(span.clone()).unwrap_or_default();
     for quote in ["\"\"\"", "'''", "\"", "'"] {
         if let Some(body) = raw.strip_prefix(quote).and_then(|rest| rest.strip_suffix(quote)) {
@@ -120,11 +120,11 @@ pub fn unquoted(source: &str, span: Span) -> Span {
 }
 
 /// A scalar as text; true and false become on and off, as in settings.
-pub fn scalar(value: &DeValue<'_>) -> Option<String> {
+pub fn scalar_as_setting_text(value: &DeValue<'_>) -> Option<String> {
     match value {
         DeValue::String(text) => Some(text.to_string()),
         DeValue::Integer(n) if n.radix() == 10 => Some(n.as_str().to_owned()),
-        DeValue::Integer(_) => number(value).map(|n| n.to_string()),
+        DeValue::Integer(_) => value_as_u32(value).map(|n| n.to_string()),
         DeValue::Float(n) => Some(n.as_str().to_owned()),
         DeValue::Boolean(b) => Some(if *b { "on" } else { "off" }.to_owned()),
         DeValue::Datetime(_) | DeValue::Array(_) | DeValue::Table(_) => None,
@@ -132,18 +132,18 @@ pub fn scalar(value: &DeValue<'_>) -> Option<String> {
 }
 
 /// A result of SQL as text; true and false become t and f, as PostgreSQL shows them.
-pub fn cell(value: &DeValue<'_>) -> Option<String> {
-    let Some(yes) = value.as_bool() else { return scalar(value) };
+pub fn scalar_as_sql_text(value: &DeValue<'_>) -> Option<String> {
+    let Some(yes) = value.as_bool() else { return scalar_as_setting_text(value) };
     Some(if yes { "t" } else { "f" }.to_owned())
 }
 
-pub fn number(value: &DeValue<'_>) -> Option<u32> {
+pub fn value_as_u32(value: &DeValue<'_>) -> Option<u32> {
     let n = value.as_integer()?;
     u32::from_str_radix(n.as_str(), n.radix()).ok()
 }
 
 /// A time in milliseconds, less than a day.
-pub fn time(text: &str) -> Option<u64> {
+pub fn parse_duration_ms(text: &str) -> Option<u64> {
     let time = text.parse::<jiff::SignedDuration>().ok().filter(|d| !d.is_negative() && d.as_hours() < 24)?;
     time.as_millis().try_into().ok()
 }

@@ -6,11 +6,13 @@ use std::str::FromStr;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use crate::model::basics::text::is_unsafe_char;
-use crate::model::commands::nearest;
+use crate::model::basics::text::is_terminal_control_char;
+use crate::model::commands::closest_spelling;
 use crate::scenario::diagnostic::{Diagnostic, Diagnostics, Severity};
 use crate::scenario::fields::{ALIASES, Field, FieldKind, TableSchema};
-use crate::scenario::table::{Span, SpannedText, number, scalar, time, unquoted};
+use crate::scenario::table::{
+    Span, SpannedText, parse_duration_ms, scalar_as_setting_text, span_without_quotes, value_as_u32,
+};
 
 /// Diagnostics shown for one file; more are only counted.
 const SHOWN_MAX: usize = 50;
@@ -31,11 +33,12 @@ impl<'a> FileReader<'a> {
     }
 
     /// The file's tree, checked against `shape`. None if it isn't TOML, with a diagnostic for each syntax error.
-    pub fn tree(&mut self, shape: &TableSchema) -> Option<DeTable<'a>> {
+    pub fn parse_and_check_toml(&mut self, shape: &TableSchema) -> Option<DeTable<'a>> {
         let (tree, errors) = DeTable::parse_recoverable(self.text);
         for error in &errors {
             let span = error.span().unwrap_or(0..0);
-            let (span, message) = lookalike_at(self.text, &span).unwrap_or_else(|| (span, error.message().to_owned()));
+            let (span, message) =
+                find_lookalike_character(self.text, &span).unwrap_or_else(|| (span, error.message().to_owned()));
             self.error(span, message);
         }
         let mut tree = errors.is_empty().then(|| tree.into_inner())?;
@@ -61,7 +64,7 @@ impl<'a> FileReader<'a> {
             return;
         }
         if self.diagnostics.shown.len() >= SHOWN_MAX {
-            self.count_unshown();
+            self.count_omitted_diagnostic();
             // The first error is shown in any case.
             if severity == Severity::Warning || self.has_errors() {
                 return;
@@ -78,18 +81,18 @@ impl<'a> FileReader<'a> {
     }
 
     /// Whether further errors are only counted. They then need no message: the search for a similar name takes time.
-    pub fn only_counts(&self) -> bool {
+    pub fn is_error_limit_reached(&self) -> bool {
         self.diagnostics.shown.len() >= SHOWN_MAX && self.has_errors()
     }
 
-    pub fn count_unshown(&mut self) {
+    pub fn count_omitted_diagnostic(&mut self) {
         self.diagnostics.more += 1;
     }
 
     /// What was read, unless the file has an error; and all diagnostics, in the order of the file.
-    pub fn finish<T>(mut self, read: Option<T>) -> (Option<T>, Diagnostics) {
+    pub fn finish<T>(mut self, parsed_value: Option<T>) -> (Option<T>, Diagnostics) {
         self.diagnostics.shown.sort_by_key(|c| (c.line, c.column));
-        (read.filter(|_| !self.has_errors()), self.diagnostics)
+        (parsed_value.filter(|_| !self.has_errors()), self.diagnostics)
     }
 
     /// Parses a text, or reports an error. Returns the value with the text's position.
@@ -99,7 +102,7 @@ impl<'a> FileReader<'a> {
     }
 
     /// The position of a word in a text; that of the whole text if the file doesn't have the word like this.
-    pub fn span_of(&self, span: &Span, word: &str) -> Span {
+    pub fn span_of_word_within(&self, span: &Span, word: &str) -> Span {
         let found = self.text.get(span.clone()).filter(|_| !word.is_empty()).and_then(|raw| raw.find(word));
         found.map_or(span.clone(), |at| span.start + at..span.start + at + word.len())
     }
@@ -110,10 +113,10 @@ impl<'a> FileReader<'a> {
             let name = key.get_ref().as_ref();
             match shape.field(name) {
                 Some(field) => self.check_kind(field, value.get_ref(), value.span()),
-                None if self.only_counts() => self.count_unshown(),
+                None if self.is_error_limit_reached() => self.count_omitted_diagnostic(),
                 None => {
                     let names = shape.fields.iter().map(|f| f.name);
-                    let hint = match nearest(name, names.clone()) {
+                    let hint = match closest_spelling(name, names.clone()) {
                         Some(near) => format!("did you mean `{near}`?"),
                         None => format!("the fields are {}", names.collect::<Vec<_>>().join(", ")),
                     };
@@ -135,22 +138,26 @@ impl<'a> FileReader<'a> {
                     let value = item.get_ref();
                     match value.as_table() {
                         Some(table) => self.check_shape(table, shape, item.span()),
-                        None => self.error(item.span(), format!("{} is a table, not {}", shape.what, kind_of(value))),
+                        None => self.error(
+                            item.span(),
+                            format!("{} is a table, not {}", shape.what, describe_value_type(value)),
+                        ),
                     }
                 }
             }
             (FieldKind::Scalars, DeValue::Table(table)) => {
                 for item in table.values() {
                     self.check_printable(item.get_ref(), item.span());
-                    if scalar(item.get_ref()).is_none() {
-                        self.error(item.span(), format!("expected {}", FieldKind::Scalar.describe()));
+                    if scalar_as_setting_text(item.get_ref()).is_none() {
+                        self.error(item.span(), format!("expected {}", FieldKind::Scalar.describe_expected_value()));
                     }
                 }
             }
-            (kind, value) if fits(kind, value) => {}
+            (kind, value) if value_matches_kind(kind, value) => {}
             (kind, value) => {
-                let message = format!("`{}` is {}, not {}", field.name, kind.describe(), display_value(value));
-                self.error(unquoted(self.text, span), message);
+                let message =
+                    format!("`{}` is {}, not {}", field.name, kind.describe_expected_value(), display_value(value));
+                self.error(span_without_quotes(self.text, span), message);
             }
         }
     }
@@ -159,9 +166,11 @@ impl<'a> FileReader<'a> {
     fn check_printable(&mut self, value: &DeValue<'_>, span: Span) {
         let text = value.as_str().unwrap_or_default();
         let harmless = |rest: &str| rest.starts_with(['\n', '\t']) || rest.starts_with("\r\n");
-        if let Some((_, c)) = text.char_indices().find(|(at, c)| is_unsafe_char(*c) && !harmless(&text[*at..])) {
-            let position = self.span_of(&span, &c.to_string());
-            let position = if position == span { unquoted(self.text, span) } else { position };
+        if let Some((_, c)) =
+            text.char_indices().find(|(at, c)| is_terminal_control_char(*c) && !harmless(&text[*at..]))
+        {
+            let position = self.span_of_word_within(&span, &c.to_string());
+            let position = if position == span { span_without_quotes(self.text, span) } else { position };
             let code = u32::from(c);
             self.error(position, format!("a terminal would act on U+{code:04X} instead of showing it: leave it out"));
         }
@@ -172,9 +181,9 @@ impl<'a> FileReader<'a> {
 }
 
 /// Finds a character in or next to a syntax error that only looks like TOML's. Text from web pages and word processors has them.
-fn lookalike_at(text: &str, error: &Span) -> Option<(Span, String)> {
-    let start = text.floor_char_boundary(error.start.saturating_sub(1));
-    let end = text.ceil_char_boundary(error.end + 1);
+fn find_lookalike_character(text: &str, error_span: &Span) -> Option<(Span, String)> {
+    let start = text.floor_char_boundary(error_span.start.saturating_sub(1));
+    let end = text.ceil_char_boundary(error_span.end + 1);
     text.get(start..end)?.char_indices().find_map(|(offset, c)| {
         let (name, replacement) = match c {
             '\u{a0}' | '\u{2007}' | '\u{202f}' => ("a no-break space", "an ordinary space"),
@@ -211,34 +220,38 @@ fn resolve_aliases(table: &mut DeTable<'_>, shape: &TableSchema) {
     }
 }
 
-fn fits(kind: FieldKind, value: &DeValue<'_>) -> bool {
+fn value_matches_kind(kind: FieldKind, value: &DeValue<'_>) -> bool {
     let list_of = |kind| {
-        value.as_array().is_some_and(|items| !items.is_empty() && items.iter().all(|item| fits(kind, item.get_ref())))
+        value
+            .as_array()
+            .is_some_and(|items| !items.is_empty() && items.iter().all(|item| value_matches_kind(kind, item.get_ref())))
     };
     match kind {
         FieldKind::Text => value.is_str(),
         FieldKind::Texts => value.is_str() || list_of(FieldKind::Text),
         FieldKind::List => list_of(FieldKind::Text),
-        FieldKind::Integer(from, to) => number(value).is_some_and(|n| (from..=to).contains(&n)),
+        FieldKind::Integer(from, to) => value_as_u32(value).is_some_and(|n| (from..=to).contains(&n)),
         FieldKind::Integers(from, to) => {
-            fits(FieldKind::Integer(from, to), value) || list_of(FieldKind::Integer(from, to))
+            value_matches_kind(FieldKind::Integer(from, to), value) || list_of(FieldKind::Integer(from, to))
         }
         FieldKind::Flag => value.is_bool(),
-        FieldKind::Time => value.as_str().is_some_and(|t| t.contains("${") || time(t).is_some()),
-        FieldKind::Scalar => scalar(value).is_some(),
+        FieldKind::Time => value.as_str().is_some_and(|t| t.contains("${") || parse_duration_ms(t).is_some()),
+        FieldKind::Scalar => scalar_as_setting_text(value).is_some(),
         FieldKind::Word(words) => value.as_str().is_some_and(|t| words.contains(&t)),
-        FieldKind::Rate => value.as_str() == Some("max") || fits(FieldKind::Integer(1, 1_000_000), value),
-        FieldKind::Rows => all_items(value, |row| all_items(row, |cell| scalar(cell).is_some())),
+        FieldKind::Rate => value.as_str() == Some("max") || value_matches_kind(FieldKind::Integer(1, 1_000_000), value),
+        FieldKind::Rows => {
+            is_array_where_all(value, |row| is_array_where_all(row, |cell| scalar_as_setting_text(cell).is_some()))
+        }
         FieldKind::Scalars | FieldKind::Table(_) => value.is_table(),
         FieldKind::Tables(_) => value.is_array(),
     }
 }
 
-fn all_items(value: &DeValue<'_>, holds: impl Fn(&DeValue<'_>) -> bool) -> bool {
-    value.as_array().is_some_and(|items| items.iter().all(|item| holds(item.get_ref())))
+fn is_array_where_all(value: &DeValue<'_>, predicate: impl Fn(&DeValue<'_>) -> bool) -> bool {
+    value.as_array().is_some_and(|items| items.iter().all(|item| predicate(item.get_ref())))
 }
 
-fn kind_of(value: &DeValue<'_>) -> &'static str {
+fn describe_value_type(value: &DeValue<'_>) -> &'static str {
     match value {
         DeValue::String(_) => "a text",
         DeValue::Integer(_) | DeValue::Float(_) => "a number",
@@ -250,10 +263,10 @@ fn kind_of(value: &DeValue<'_>) -> &'static str {
 }
 
 fn display_value(value: &DeValue<'_>) -> String {
-    match (value, scalar(value)) {
+    match (value, scalar_as_setting_text(value)) {
         (DeValue::String(text), _) => format!("\"{text:.30}\""),
         (DeValue::Integer(_) | DeValue::Float(_), Some(number)) => format!("{number:.30}"),
         (DeValue::Boolean(b), _) => b.to_string(),
-        (other, _) => kind_of(other).to_owned(),
+        (other, _) => describe_value_type(other).to_owned(),
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use crate::model::commands::nearest;
+use crate::model::commands::closest_spelling;
 use crate::scenario::table::{SpannedText, TomlTable};
 use crate::scenario::tree::FileReader;
 
@@ -21,13 +21,13 @@ pub fn read(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Vars {
         return Vars::new();
     }
     for value in vars.fields.keys().filter_map(|name| vars.text(name.get_ref())) {
-        refuse_nested(reader, &value);
+        refuse_nested_variable(reader, &value);
     }
-    vars.scalars().into_iter().map(|(name, value)| (name.into(), value.into())).collect()
+    vars.scalar_fields_as_text().into_iter().map(|(name, value)| (name.into(), value.into())).collect()
 }
 
 /// Reports an error if the value of a variable names another one.
-pub fn refuse_nested(reader: &mut FileReader<'_>, SpannedText { text, span }: &SpannedText) {
+pub fn refuse_nested_variable(reader: &mut FileReader<'_>, SpannedText { text, span }: &SpannedText) {
     if text.match_indices("${").any(|(at, _)| !text[..at].ends_with('$')) {
         reader.error(span.clone(), "a variable is not expanded inside another one: write its value out");
     }
@@ -46,7 +46,7 @@ pub fn expand<'t>(text: &'t str, vars: &Vars) -> Result<String, (&'t str, String
         let Some((name, after)) = after.split_once('}') else {
             return Err(("${", "a variable is written ${name}; the } is missing".to_owned()));
         };
-        out.push_str(vars.get(name).ok_or_else(|| (name, unknown(name, vars)))?);
+        out.push_str(vars.get(name).ok_or_else(|| (name, unknown_variable_message(name, vars)))?);
         if out.len() > MAX_EXPANDED_LEN {
             return Err((name, "the text is too long with its variables".to_owned()));
         }
@@ -55,9 +55,9 @@ pub fn expand<'t>(text: &'t str, vars: &Vars) -> Result<String, (&'t str, String
     Ok(out + rest)
 }
 
-fn unknown(name: &str, vars: &Vars) -> String {
+fn unknown_variable_message(name: &str, vars: &Vars) -> String {
     let names: Vec<&str> = vars.keys().map(AsRef::as_ref).collect();
-    match nearest(name, names.iter().copied()) {
+    match closest_spelling(name, names.iter().copied()) {
         Some(near) => format!("there is no variable `{name:.30}`; did you mean `{near}`?"),
         None if names.is_empty() => format!("there is no variable `{name:.30}`; define it in [vars]"),
         None => format!("there is no variable `{name:.30}`; defined: {}", names.join(", ")),

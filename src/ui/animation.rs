@@ -29,12 +29,12 @@ impl Animation {
     }
 
     /// Forgets the last frame, so that the next one is sent in full.
-    pub fn forget(&mut self) {
+    pub fn forget_last_frame(&mut self) {
         self.before.fill((' ', usize::MAX));
     }
 
     /// Takes a frame in the first theme and returns what changed. `other` draws it in the second theme, for new styles.
-    pub fn add(&mut self, frame: &Buffer, other: impl Fn() -> Buffer) -> Value {
+    pub fn add_frame_and_diff(&mut self, frame: &Buffer, draw_in_second_theme: impl Fn() -> Buffer) -> Value {
         let mut second = None;
         let mut now: Vec<(char, usize)> = Vec::with_capacity(self.before.len());
         let mut covered = false;
@@ -42,20 +42,20 @@ impl Animation {
             let own = cell_style(cell, &self.themes[0]);
             let known = self.styles.iter().position(|pair| pair[0] == own);
             let number = known.unwrap_or_else(|| {
-                let drawn = second.get_or_insert_with(&other);
+                let drawn = second.get_or_insert_with(&draw_in_second_theme);
                 self.styles.push([own, cell_style(&drawn.content[n], &self.themes[1])]);
                 self.styles.len() - 1
             });
             now.push((if covered { COVERED } else { cell.symbol().chars().next().unwrap_or(' ') }, number));
             covered = !covered && cell.symbol().width() > 1;
         }
-        let changes = changes(&self.before, &now);
+        let changes = encode_cell_diff(&self.before, &now);
         self.before = now;
         changes
     }
 
     /// The colours and text attributes that frames refer to by number.
-    pub fn styles(&self) -> Vec<Value> {
+    pub fn style_table_json(&self) -> Vec<Value> {
         let one = |[a, b]: &[CellStyle; 2]| {
             let kind: u8 =
                 MODIFIERS.iter().enumerate().map(|(n, (one, ..))| u8::from(a.modifier.contains(*one)) << n).sum();
@@ -66,7 +66,7 @@ impl Animation {
 }
 
 /// `[cells skipped, style, text, ...]`: what has changed, run by run.
-fn changes(before: &[(char, usize)], now: &[(char, usize)]) -> Value {
+fn encode_cell_diff(before: &[(char, usize)], now: &[(char, usize)]) -> Value {
     let (mut all, mut end, mut at): (Vec<Value>, usize, usize) = (Vec::new(), 0, 0);
     while at < now.len() {
         if before[at] == now[at] {
@@ -102,7 +102,7 @@ mod tests {
             ("abcdefghij", "xbcdefghix", json!([0, 0, "x", 8, 0, "x"])),
             ("abcdef", "aXydef", json!([1, 1, "X", 0, 0, "y"])),
         ] {
-            assert_eq!(changes(&cells(before), &cells(now)), sent, "{before} {now}");
+            assert_eq!(encode_cell_diff(&cells(before), &cells(now)), sent, "{before} {now}");
         }
     }
 }

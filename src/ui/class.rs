@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::{plural, safe_text, singular_or_plural};
+use crate::model::basics::text::{count_with_noun, escape_control_chars, singular_or_plural};
 use crate::model::lessons::script::{Script, StepKind};
 
 /// Where a lesson stands in a class.
@@ -26,28 +26,28 @@ pub struct Schedule {
 
 impl Schedule {
     /// The schedules of all lessons of a class, given each lesson's name and minutes. A `length` in minutes is shared out in proportion.
-    pub fn of(lessons: &[(String, u64)], length: Option<u64>) -> Vec<Self> {
-        let sum = lessons.iter().map(|(_, minutes)| minutes).sum::<u64>().max(1);
-        let length = length.unwrap_or(sum);
+    pub fn for_lessons(lesson_minutes: &[(String, u64)], class_minutes: Option<u64>) -> Vec<Self> {
+        let sum = lesson_minutes.iter().map(|(_, minutes)| minutes).sum::<u64>().max(1);
+        let length = class_minutes.unwrap_or(sum);
         let mut own = 0;
         let one = |(n, (_, minutes)): (usize, &(String, u64))| {
             let from = own;
             own += minutes;
             Self {
                 lesson: n + 1,
-                lessons: lessons.len(),
-                next: lessons.get(n + 1).map(|(name, _)| name.clone()),
+                lessons: lesson_minutes.len(),
+                next: lesson_minutes.get(n + 1).map(|(name, _)| name.clone()),
                 from_min: from * length / sum,
                 to_min: own * length / sum,
                 before_us: 0,
             }
         };
-        lessons.iter().enumerate().map(one).collect()
+        lesson_minutes.iter().enumerate().map(one).collect()
     }
 
     /// The clock of the class against its plan. `age` is the age of this lesson's lab in microseconds.
-    pub fn clock(&self, age: u64) -> String {
-        let minute = (self.before_us + age) / 60_000_000;
+    pub fn describe_time_vs_plan(&self, lab_age_us: u64) -> String {
+        let minute = (self.before_us + lab_age_us) / 60_000_000;
         let late = match minute.saturating_sub(self.to_min) {
             0 => String::new(),
             late => format!(" · {late} min late"),
@@ -98,22 +98,26 @@ pub struct PairProgress {
 
 impl ClassStatus {
     /// How the audience voted on the question that is asked or answered now. `openly`: by choice also before the answer, which would sway the vote.
-    pub fn vote(&self, script: &Script, openly: bool) -> Option<String> {
-        let at = script.text_at()?;
+    pub fn describe_votes(&self, script: &Script, always_by_choice: bool) -> Option<String> {
+        let at = script.displayed_text_index()?;
         let step = if let StepKind::Reveal(of) = script.steps.get(at)?.kind { of } else { at };
-        let (question, votes) = (script.question(step)?, self.votes.get(&step)?);
-        let all = plural(votes.values().sum::<usize>() as u64, "vote");
+        let (question, votes) = (script.question_at_step(step)?, self.votes.get(&step)?);
+        let all = count_with_noun(votes.values().sum::<usize>() as u64, "vote");
         let choice = |n: usize| {
             let sign = if n == question.answer { " ✔" } else { "" };
             format!("{} for choice {}{sign}", votes.get(&n).unwrap_or(&0), n + 1)
         };
         let choices: Vec<String> = (0..question.choices.len()).map(choice).collect();
-        Some(if step == at && !openly { format!("{all} so far") } else { format!("{all}: {}", choices.join(", ")) })
+        Some(if step == at && !always_by_choice {
+            format!("{all} so far")
+        } else {
+            format!("{all}: {}", choices.join(", "))
+        })
     }
 
     /// How many follow, and how many are stuck.
-    pub fn summary(&self) -> String {
-        let viewers = plural(self.viewers as u64, "viewer");
+    pub fn attendance_summary(&self) -> String {
+        let viewers = count_with_noun(self.viewers as u64, "viewer");
         match self.stuck.values().sum::<usize>() + self.stuck_pairs().count() {
             0 => viewers,
             stuck => format!("{viewers}, {stuck} stuck"),
@@ -125,10 +129,14 @@ impl ClassStatus {
     }
 
     /// The teacher's list: who is stuck, as numbers alone, then each pair.
-    pub fn list(&self) -> Vec<String> {
+    pub fn teacher_overview_lines(&self) -> Vec<String> {
         let stuck = |count: usize, who: &str, text: usize| {
             let position = if text == 0 { String::new() } else { format!(" at text {text}") };
-            format!("{} {} stuck{position}", plural(count as u64, who), singular_or_plural(count as u64, "is", "are"))
+            format!(
+                "{} {} stuck{position}",
+                count_with_noun(count as u64, who),
+                singular_or_plural(count as u64, "is", "are")
+            )
         };
         let mut positions: BTreeMap<(&str, usize), usize> = BTreeMap::new();
         self.stuck_pairs().for_each(|pair| *positions.entry((&pair.lesson, pair.text)).or_default() += 1);
@@ -136,7 +144,7 @@ impl ClassStatus {
         let pairs =
             positions.iter().map(|((lesson, text), count)| format!("{} of {lesson}", stuck(*count, "pair", *text)));
         let each = self.pairs.iter().enumerate().map(|(n, pair)| format!("pair {}  {}", n + 1, pair.describe()));
-        viewers.chain(pairs).chain(each).map(|line| safe_text(&line)).collect()
+        viewers.chain(pairs).chain(each).map(|line| escape_control_chars(&line)).collect()
     }
 }
 

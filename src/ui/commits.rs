@@ -20,49 +20,62 @@ use crate::ui::{detection, metrics, prose, rule_text};
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let (theme, waits) = (&view.theme, model.blocked_commits());
     let group = model.group_name.as_ref().map_or(String::new(), |group| format!(" in {group}"));
-    let server = rule_text::server_to_name(model).map_or(String::new(), |server| format!(" on {server}"));
+    let server = rule_text::serving_primary_if_ambiguous(model).map_or(String::new(), |server| format!(" on {server}"));
     let mut title = line![format!("Commits waiting{group}{server}")];
     if !waits.is_empty() {
         title.extend([Span::raw(": "), span!(theme.warn; "{}", waits.len())]);
     }
-    let inner = widgets::panel(buf, area, title, view.focus == Panel::Commits, theme);
+    let inner = widgets::draw_panel_frame(buf, area, title, view.focus == Panel::Commits, theme);
     let Some(oldest) = waits.first() else { return draw_idle(buf, inner, model, theme) };
-    let footer_lines = footer(model, inner.width, theme);
+    let footer_lines = wait_outlook_lines(model, inner.width, theme);
     let tall = (footer_lines.len() as u16).min(inner.height.saturating_sub(1));
     let list = Rect { height: inner.height - tall, ..inner };
     let awaited = model.required_standbys().describe();
     if list.height < 2 && waits.len() > 1 {
-        let longest = span!(theme.warn; "longest {}", metrics::elapsed(oldest.age_us / 1_000));
-        widgets::line(buf, list, line![longest, ", ", reason(oldest, &awaited, model, false)]);
+        let longest = span!(theme.warn; "longest {}", metrics::format_elapsed(oldest.age_us / 1_000));
+        widgets::line(buf, list, line![longest, ", ", describe_wait_reason(oldest, &awaited, model, false)]);
     } else {
-        table(buf, list, &waits, &awaited, model, view);
+        draw_blocked_commits(buf, list, &waits, &awaited, model, view);
     }
-    widgets::lines(buf, widgets::below(inner, list.height), footer_lines);
+    widgets::lines(buf, widgets::skip_top_rows(inner, list.height), footer_lines);
 }
 
-fn table(buf: &mut Buffer, area: Rect, waits: &[BlockedCommit], awaited: &str, model: Model, view: &View) {
+fn draw_blocked_commits(
+    buf: &mut Buffer,
+    area: Rect,
+    waits: &[BlockedCommit],
+    awaited_standbys: &str,
+    model: Model,
+    view: &View,
+) {
     let theme = &view.theme;
     let wide = area.width >= 70;
     let (who, age, local) = (11, 6, if wide { 18 } else { 7 });
     let end = if area.width >= 92 { 14 } else { 0 };
     let rest = area.width.saturating_sub(who + age + local + end + 4);
-    let mentions = Mentions::of(model);
-    let shown =
-        rows::fit(buf, area, waits, (1, view.scrolled(Panel::Commits)), |wait| mentions.has(&wait.client), theme);
+    let mentions = Mentions::in_current_lesson(model);
+    let shown = rows::lay_out_visible_items(
+        buf,
+        area,
+        waits,
+        (1, view.scroll_offset(Panel::Commits)),
+        |wait| mentions.contains(&wait.client),
+        theme,
+    );
     for (wait, row) in shown {
-        let what = wait.seq.map_or_else(|| wait.query.clone(), |seq| format!("write {}", metrics::count(seq)));
+        let what = wait.seq.map_or_else(|| wait.query.clone(), |seq| format!("write {}", metrics::format_count(seq)));
         let cells = [
             Cell::new(who, &wait.client, theme.strong),
-            Cell::right(age, metrics::elapsed(wait.age_us / 1_000), theme.warn),
-            Cell::new(local, local_flush(wait, wide), if wait.listed { theme.good } else { theme.dim }),
-            Cell::new(rest, reason(wait, awaited, model, wide), Style::new()),
+            Cell::right_aligned(age, metrics::format_elapsed(wait.age_us / 1_000), theme.warn),
+            Cell::new(local, local_flush_label(wait, wide), if wait.listed { theme.good } else { theme.dim }),
+            Cell::new(rest, describe_wait_reason(wait, awaited_standbys, model, wide), Style::new()),
             Cell::new(end, what, theme.dim),
         ];
-        widgets::row(buf, row, &cells);
+        widgets::draw_row(buf, row, &cells);
     }
 }
 
-fn local_flush(wait: &BlockedCommit, wide: bool) -> &'static str {
+fn local_flush_label(wait: &BlockedCommit, wide: bool) -> &'static str {
     match (wait.listed, wide) {
         (true, true) => "✔ flushed locally",
         (true, false) => "✔ local",
@@ -72,23 +85,29 @@ fn local_flush(wait: &BlockedCommit, wide: bool) -> &'static str {
 }
 
 /// The second argument names the standbys whose answers commits need.
-fn reason(wait: &BlockedCommit, awaited: &str, model: Model, wide: bool) -> String {
-    match (awaited.is_empty(), wide) {
+fn describe_wait_reason(wait: &BlockedCommit, awaited_standbys: &str, model: Model, wide: bool) -> String {
+    match (awaited_standbys.is_empty(), wide) {
         _ if !wait.listed => format!("waits for an answer from {}", server_name(model)),
         (true, _) => "no longer blocked by a rule".to_owned(),
-        (false, true) => format!("waits for {awaited} to {}", confirmation_verb(model.writer.plan.level, false)),
-        (false, false) => format!("needs {awaited}"),
+        (false, true) => {
+            format!("waits for {awaited_standbys} to {}", confirmation_verb(model.writer.plan.level, false))
+        }
+        (false, false) => format!("needs {awaited_standbys}"),
     }
 }
 
 fn server_name(model: Model<'_>) -> &str {
-    model.group.serving().map_or("the primary", |p| p.as_str())
+    model.group.write_target_name().map_or("the primary", |p| p.as_str())
 }
 
 fn draw_idle(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) {
     let width = usize::from(inner.width);
-    let mut lines = prose::wrap(&none_waiting(model), theme.dim, width);
-    let steps = if model.serving_node().is_some_and(Node::answers) { commit_steps(model) } else { Vec::new() };
+    let mut lines = prose::wrap(&explain_no_waiting_commits(model), theme.dim, width);
+    let steps = if model.write_target_node().is_some_and(Node::is_responding) {
+        describe_commit_steps(model)
+    } else {
+        Vec::new()
+    };
     let mut spans = Vec::new();
     for (i, step) in steps.iter().enumerate() {
         let style = if step.contains("answer") { theme.good } else { Style::new() };
@@ -100,13 +119,13 @@ fn draw_idle(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) {
         lines.push(Line::default());
         lines.extend(steps);
     }
-    widgets::centred(buf, inner, lines);
+    widgets::draw_centred(buf, inner, lines);
 }
 
-fn commit_steps(model: Model) -> Vec<String> {
+fn describe_commit_steps(model: Model) -> Vec<String> {
     let (flush, answer) = (format!("{} flushes it", server_name(model)), "answer to the client".to_owned());
     let level = model.writer.plan.level;
-    let rule = model.serving_rule().unwrap_or_default();
+    let rule = model.write_target_rule().unwrap_or_default();
     let asked = || match model.sync_candidates(&rule).as_slice() {
         [] => "no connected standby".to_owned(),
         all => all.iter().map(|c| c.name.as_str()).collect::<Vec<_>>().join(", "),
@@ -114,14 +133,15 @@ fn commit_steps(model: Model) -> Vec<String> {
     let commit = "COMMIT".to_owned();
     match (level, &rule) {
         (CommitLevel::Off, _) => vec![commit, answer, format!("{flush} a moment later")],
-        (CommitLevel::Local, _) | (_, SyncRule::Off) => {
-            [commit, flush, answer].into_iter().chain(model.is_followed().then(|| "standbys follow".into())).collect()
-        }
+        (CommitLevel::Local, _) | (_, SyncRule::Off) => [commit, flush, answer]
+            .into_iter()
+            .chain(model.has_connected_standby().then(|| "standbys follow".into()))
+            .collect(),
         (_, SyncRule::Any(k, _)) => {
             vec![commit, flush, format!("{k} of {} {}", asked(), confirmation_verb(level, *k == 1)), answer]
         }
         _ => {
-            let k = rule.needed() as usize;
+            let k = rule.required_confirmations() as usize;
             let sync = model.sync_candidates(&rule).into_iter().filter(|c| c.counts).map(|c| c.name);
             let sync: Vec<String> = sync.take(k).collect();
             let names = if sync.len() < k { format!("{k} of {}", asked()) } else { sync.join(" and ") };
@@ -130,8 +150,8 @@ fn commit_steps(model: Model) -> Vec<String> {
     }
 }
 
-fn confirmation_verb(level: CommitLevel, one: bool) -> &'static str {
-    match (level, one) {
+fn confirmation_verb(level: CommitLevel, is_singular: bool) -> &'static str {
+    match (level, is_singular) {
         (CommitLevel::RemoteWrite, true) => "writes it",
         (CommitLevel::RemoteWrite, false) => "write it",
         (CommitLevel::RemoteApply, true) => "replays it",
@@ -141,27 +161,32 @@ fn confirmation_verb(level: CommitLevel, one: bool) -> &'static str {
     }
 }
 
-fn none_waiting(model: Model) -> String {
-    let Some(server) = model.serving_node() else { return "There is no primary.".to_owned() };
+fn explain_no_waiting_commits(model: Model) -> String {
+    let Some(server) = model.write_target_node() else { return "There is no primary.".to_owned() };
     let name = &server.name;
-    let is_off = || model.serving_rule().is_some_and(|rule| !rule.is_on()) || !model.writer.plan.level.waits();
+    let is_off =
+        || model.write_target_rule().is_some_and(|rule| !rule.is_on()) || !model.writer.plan.level.waits_for_standbys();
     match server.state {
         // Clients that waited there have lost their connections.
         NodeState::Exited(_) => format!("{name} is down. The commits that waited there got no answer."),
         NodeState::Frozen => format!("{name} is frozen: no commit returns there."),
-        _ if !server.answers() => format!("{name} does not answer: unknown whether commits are blocked."),
+        _ if !server.is_responding() => format!("{name} does not answer: unknown whether commits are blocked."),
         _ if is_off() => "None: commits don't wait for standbys now.".to_owned(),
         _ => "No commit is blocked.".to_owned(),
     }
 }
 
 /// How long commits will wait, or until what.
-fn footer(model: Model, width: u16, theme: &Theme) -> Vec<Line<'static>> {
-    let Some((drop, ms)) = model.gives_up_in().and_then(|c| c.left_ms().map(|ms| (c, ms))) else {
+fn wait_outlook_lines(model: Model, width: u16, theme: &Theme) -> Vec<Line<'static>> {
+    let Some((drop, ms)) = model.sync_standby_countdown().and_then(|c| c.left_ms().map(|ms| (c, ms))) else {
         return blocked_reason(model).map_or_else(Vec::new, |text| prose::wrap(&text, theme.warn, usize::from(width)));
     };
     let wide = width >= 60;
-    let text = format!("{}, {}", detection::describe(&drop, wide), after_drop(model, drop.on.as_str()));
+    let text = format!(
+        "{}, {}",
+        detection::describe_countdown(&drop, wide),
+        describe_after_standby_drop(model, drop.on.as_str())
+    );
     let mut lines = prose::wrap(&text, theme.warn, usize::from(width));
     if wide {
         let full = usize::from(width.saturating_sub(2));
@@ -171,11 +196,11 @@ fn footer(model: Model, width: u16, theme: &Theme) -> Vec<Line<'static>> {
     lines
 }
 
-fn after_drop(model: Model, dropped: &str) -> String {
-    let Some(rule) = model.serving_rule() else { return "then the rule decides".to_owned() };
-    let k = rule.needed() as usize;
+fn describe_after_standby_drop(model: Model, dropped_standby: &str) -> String {
+    let Some(rule) = model.write_target_rule() else { return "then the rule decides".to_owned() };
+    let k = rule.required_confirmations() as usize;
     let stays = |c: &SyncCandidate| {
-        !c.name.eq_ignore_ascii_case(dropped)
+        !c.name.eq_ignore_ascii_case(dropped_standby)
             && !matches!(c.state, None | Some(CandidateState::Disconnected | CandidateState::CatchingUp))
     };
     let mut here: Vec<SyncCandidate> = model.sync_candidates(&rule).into_iter().filter(stays).collect();
@@ -196,14 +221,14 @@ fn after_drop(model: Model, dropped: &str) -> String {
 
 /// Why commits wait when no timeout is running.
 fn blocked_reason(model: Model) -> Option<String> {
-    let server = model.serving_node()?;
-    if !server.answers() {
+    let server = model.write_target_node()?;
+    if !server.is_responding() {
         return Some(format!("{} does not answer. Clients that waited have had no answer yet.", server.name));
     }
-    let rule = model.serving_rule()?;
+    let rule = model.write_target_rule()?;
     let there = |s: &CandidateState| *s != CandidateState::Disconnected;
     let here = model.sync_candidates(&rule).iter().filter(|c| c.state.as_ref().is_some_and(there)).count();
-    (here < rule.needed() as usize).then(|| {
+    (here < rule.required_confirmations() as usize).then(|| {
         "They wait until enough standbys are back, the rule is changed (S, s) or they are cancelled (c).".to_owned()
     })
 }

@@ -25,28 +25,33 @@ pub(super) fn title(model: Model) -> String {
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let Some(table) = model.shared.comparisons.last() else {
-        return widgets::placeholder(buf, inner, "No comparison yet. Try `compare statements`.", theme);
+        return widgets::draw_placeholder(buf, inner, "No comparison yet. Try `compare statements`.", theme);
     };
-    let inner = widgets::inset(inner, 1);
+    let inner = widgets::inset_horizontally(inner, 1);
     if inner.height == 0 || table.cases.is_empty() {
-        return widgets::placeholder(buf, inner, "Measuring …", theme);
+        return widgets::draw_placeholder(buf, inner, "Measuring …", theme);
     }
     let widths = Widths::of(table, inner.width);
-    let heads = widths.columns.iter().map(|(column, width)| Cell::right(*width, column.head(), theme.dim));
-    widgets::row(buf, inner, &widths.cells("", heads, Span::raw("")));
+    let heads =
+        widths.columns.iter().map(|(column, width)| Cell::right_aligned(*width, column.short_heading(), theme.dim));
+    widgets::draw_row(buf, inner, &widths.row_cells("", heads, Span::raw("")));
     let most = table.cases.iter().filter_map(|case| case.values.first()).map(|(_, value)| *value).fold(0.0, f64::max);
-    let body = widgets::below(inner, 1);
-    let first = view.scrolled(Panel::Compared).min(table.cases.len().saturating_sub(body.height.into()));
+    let body = widgets::skip_top_rows(inner, 1);
+    let first = view.scroll_offset(Panel::Compared).min(table.cases.len().saturating_sub(body.height.into()));
     for (case, row) in table.cases.iter().skip(first).zip(body.rows()) {
         let share = case.values.first().filter(|_| most > 0.0).map_or(0.0, |(_, value)| value / most);
         let bar = if share > 0.0 { (share * f64::from(widths.bar)).round().max(1.0) as usize } else { 0 };
         let values = widths.columns.iter().enumerate().map(|(at, (column, width))| {
-            Cell::right(*width, case.format_value(*column), if at == 0 { theme.strong } else { theme.dim })
+            Cell::right_aligned(*width, case.format_value(*column), if at == 0 { theme.strong } else { theme.dim })
         });
-        widgets::row(buf, row, &widths.cells(&case.label, values, Span::styled("█".repeat(bar), theme.strong)));
+        widgets::draw_row(
+            buf,
+            row,
+            &widths.row_cells(&case.label, values, Span::styled("█".repeat(bar), theme.strong)),
+        );
     }
     let notes = prose::wrap(&table.notes.join(" "), theme.dim, usize::from(inner.width));
-    widgets::lines(buf, widgets::below(body, table.cases.len() as u16 + 1), notes);
+    widgets::lines(buf, widgets::skip_top_rows(body, table.cases.len() as u16 + 1), notes);
 }
 
 struct Widths {
@@ -62,7 +67,9 @@ impl Widths {
         let need = |column: ComparisonColumn| {
             let values = table.cases.iter().filter_map(|case| case.get(column));
             widest(
-                &mut values.map(|value| prose::width(&column.format_value(value))).chain([prose::width(column.head())]),
+                &mut values
+                    .map(|value| prose::width(&column.format_value(value)))
+                    .chain([prose::width(column.short_heading())]),
             )
         };
         let mut left = width.saturating_sub(name + 1);
@@ -81,7 +88,7 @@ impl Widths {
     }
 
     /// A row: the name, the first metric, its bar if it fits, and the other metrics.
-    fn cells<'a>(&self, name: &'a str, metrics: impl Iterator<Item = Cell<'a>>, bar: Span<'a>) -> Vec<Cell<'a>> {
+    fn row_cells<'a>(&self, name: &'a str, metrics: impl Iterator<Item = Cell<'a>>, bar: Span<'a>) -> Vec<Cell<'a>> {
         let mut cells: Vec<Cell> = std::iter::once(Cell::new(self.name, name, Style::new())).chain(metrics).collect();
         if cells.len() > 1 && self.bar >= BAR.0 {
             cells.insert(2, Cell::new(self.bar, bar.content, bar.style));

@@ -16,7 +16,7 @@ use crate::ui::layout::ScreenLayout;
 use crate::ui::lesson::text::without_answer;
 use crate::ui::theme::Theme;
 use crate::ui::view::{Medium, Panel, View};
-use crate::ui::widgets::{self, badge, sign, spinner, tone};
+use crate::ui::widgets::{self, badge, spinner_frame, tone, tone_glyph};
 use crate::ui::windows::command::CommandWindow;
 use crate::ui::windows::sql::SqlWindow;
 use crate::ui::{metrics, node_badge, prose, rule_text};
@@ -33,17 +33,17 @@ const RULE_FIRST: usize = 40;
 /// With fewer columns for its text, a fault's badge is replaced by the number of faults.
 const MIN_BADGE_WIDTH: usize = 12;
 
-pub(super) fn title_line(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+pub(super) fn draw_title_line(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     buf.set_style(area, theme.badge);
     let has_keys = view.medium == Medium::Terminal;
-    let mut right = clock(model, view);
+    let mut right = clock_line(model, view);
     right.extend(has_keys.then(|| Span::styled("  ? help ", theme.dim)));
     let available = usize::from(area.width).saturating_sub(right.width() + 1);
     let key = if has_keys { " (g: next)" } else { "" };
     let group = model.group_name.as_ref().map_or(String::new(), |name| format!(" · group {name}{key}"));
     let mut left = line![span!(theme.strong; " replab{group}")];
-    let (rule, age, style) = rule(model, theme);
+    let (rule, age, style) = sync_rule_label(model, theme);
     let rule_width = prose::width(&rule) + age.len() + 3;
     let version =
         if model.shared.postgres.is_empty() { String::new() } else { format!("PostgreSQL {}", model.shared.postgres) };
@@ -56,39 +56,39 @@ pub(super) fn title_line(buf: &mut Buffer, area: Rect, model: Model, view: &View
     let shown = prose::clip(&rule, available.saturating_sub(left.width() + 3 + age.len())) + age;
     left.extend([Span::styled(if rule.is_empty() { "" } else { " · " }, theme.dim), Span::styled(shown, style)]);
     widgets::line(buf, area, left);
-    widgets::at_right(buf, area, right);
+    widgets::draw_right_aligned(buf, area, right);
 }
 
-fn clock(model: Model, view: &View) -> Line<'static> {
+fn clock_line(model: Model, view: &View) -> Line<'static> {
     let theme = &view.theme;
     // A page leaves out the time in which a text was read, so it has a clock of its own.
     if view.medium == Medium::Page {
         // A viewer's page says itself whether it shows the present.
         let (word, style) = if view.past.is_some() { ("recorded", theme.badge_warn) } else { ("at", theme.strong) };
-        return line![span!(style; " {word} {} ", model.shared.now.clock())];
+        return line![span!(style; " {word} {} ", model.shared.now.format_elapsed())];
     }
     if let Some(past) = &view.past {
-        return super::past::clock(past, theme);
+        return super::past::replay_clock_line(past, theme);
     }
     let (glyph, word, style) = match &model.shared.stage {
-        LabStage::Starting => (spinner(model.shared.now), "starting", theme.info),
+        LabStage::Starting => (spinner_frame(model.shared.now), "starting", theme.info),
         LabStage::Failed(_) => ("✖", "failed", theme.bad),
         LabStage::Live if model.shared.engine_down.is_some() => ("▲", "stale", theme.bad),
         LabStage::Live => ("●", "live", theme.good),
     };
-    let class = view.audience.as_ref().map(ClassStatus::summary).into_iter().chain(view.pair.clone());
+    let class = view.audience.as_ref().map(ClassStatus::attendance_summary).into_iter().chain(view.pair.clone());
     let mut line: Line = class.map(|text| Span::styled(text + "  ", theme.info)).collect();
     line.extend(model.shared.read_only.then(|| Span::styled("read-only  ", theme.warn)));
-    line.extend([span!(style; "{glyph} {word} "), Span::styled(model.shared.now.clock(), theme.strong)]);
+    line.extend([span!(style; "{glyph} {word} "), Span::styled(model.shared.now.format_elapsed(), theme.strong)]);
     line
 }
 
 /// The rule of the server that the clients write to, as the server spells it; and a note where it may be old.
-fn rule(model: Model, theme: &Theme) -> (String, &'static str, Style) {
-    let fresh = model.serving_node().is_some_and(Node::answers) && model.shared.engine_down.is_none();
+fn sync_rule_label(model: Model, theme: &Theme) -> (String, &'static str, Style) {
+    let fresh = model.write_target_node().is_some_and(Node::is_responding) && model.shared.engine_down.is_none();
     let age = if fresh { "" } else { " (last known)" };
-    let whose = rule_text::server_to_name(model).map_or(String::new(), |server| format!("{server}: "));
-    match model.serving_rule_text() {
+    let whose = rule_text::serving_primary_if_ambiguous(model).map_or(String::new(), |server| format!("{server}: "));
+    match model.write_target_rule_text() {
         None if model.shared.stage != LabStage::Live => (String::new(), "", theme.dim),
         None => ("no rule known".to_owned(), "", theme.dim),
         Some(text) if text.trim().is_empty() => (format!("{whose}asynchronous"), age, theme.strong),
@@ -96,21 +96,21 @@ fn rule(model: Model, theme: &Theme) -> (String, &'static str, Style) {
     }
 }
 
-pub(super) fn status(buf: &mut Buffer, screen: &ScreenLayout, model: Model, view: &View) {
+pub(super) fn draw_status(buf: &mut Buffer, screen: &ScreenLayout, model: Model, view: &View) {
     let (theme, area, width) = (&view.theme, screen.status, usize::from(screen.status.width));
     if let Some((since, why)) = &model.shared.engine_down {
         let engine = if model.shared.runtime.is_empty() { "The engine" } else { &model.shared.runtime };
-        let time = metrics::elapsed(model.shared.now.ms_since(*since));
+        let time = metrics::format_elapsed(model.shared.now.ms_since(*since));
         // Only "may": running nodes still answer SQL.
         let text = format!(" ▲ What you see may be old: {engine} has not answered for {time}: {why}");
         buf.set_style(area, theme.badge_bad);
         widgets::lines(buf, area, prose::wrap(&text, theme.badge_bad, width));
         return;
     }
-    let (mut spans, message) = (state(model, view, width), message(screen, model, view));
+    let (mut spans, message) = (lab_state_spans(model, view, width), status_message(screen, model, view));
     if area.height > 1 {
         let mut lines = wrap_status(&spans, message.as_ref(), width);
-        prose::keep_lines(&mut lines, usize::from(area.height), width);
+        prose::truncate_lines(&mut lines, usize::from(area.height), width);
         widgets::lines(buf, area, lines);
         return;
     }
@@ -155,13 +155,13 @@ impl StatusMessage {
 }
 
 /// The answer to the last key; else the journal's last entry, where the journal can't fit it.
-fn message(screen: &ScreenLayout, model: Model, view: &View) -> Option<StatusMessage> {
+fn status_message(screen: &ScreenLayout, model: Model, view: &View) -> Option<StatusMessage> {
     if let Some(toast) = &view.toast {
-        let text = format!("{} {}", sign(toast.tone), toast.text).trim_start().to_owned();
+        let text = format!("{} {}", tone_glyph(toast.tone), toast.text).trim_start().to_owned();
         return Some(StatusMessage { text, style: tone(&view.theme, toast.tone), whole: true });
     }
-    let hidden = model.shared.script.as_ref().map(Script::hidden_entries);
-    let newest = model.shared.journal.written().saturating_sub(1);
+    let hidden = model.shared.script.as_ref().map(Script::hidden_journal_entries);
+    let newest = model.shared.journal.total_entries_written().saturating_sub(1);
     let last =
         model.shared.journal.entries().next_back().filter(|_| hidden.is_none_or(|hidden| !hidden.contains(newest)))?;
     // The lesson itself explains why one of its commands was refused, and what goes wrong in its lab.
@@ -192,15 +192,23 @@ fn is_shown_elsewhere(text: &str, screen: &ScreenLayout, model: Model) -> bool {
 }
 
 /// An answer or a refusal that the status can't fit, over the panels; but not over what the lesson's text points at.
-pub(super) fn long_message(buf: &mut Buffer, screen: &ScreenLayout, model: Model, view: &View, marked: &[Rect]) {
+pub(super) fn draw_long_message(
+    buf: &mut Buffer,
+    screen: &ScreenLayout,
+    model: Model,
+    view: &View,
+    highlighted_areas: &[Rect],
+) {
     let is_live = model.shared.stage == LabStage::Live;
-    let Some(message) = message(screen, model, view).filter(|message| message.whole && is_live) else { return };
+    let Some(message) = status_message(screen, model, view).filter(|message| message.whole && is_live) else { return };
     // A journal entry must not cover what is being typed.
-    if view.toast.is_none() && (view.top::<CommandWindow>().is_some() || view.top::<SqlWindow>().is_some()) {
+    if view.toast.is_none()
+        && (view.top_window::<CommandWindow>().is_some() || view.top_window::<SqlWindow>().is_some())
+    {
         return;
     }
     let width = usize::from(screen.status.width);
-    let spans = state(model, view, width);
+    let spans = lab_state_spans(model, view, width);
     let fits = match screen.status.height {
         0 | 1 => message.fits(width.saturating_sub(prose::width_of(&spans))),
         rows => wrap_status(&spans, Some(&message), width).len() <= usize::from(rows),
@@ -208,34 +216,34 @@ pub(super) fn long_message(buf: &mut Buffer, screen: &ScreenLayout, model: Model
     if model.shared.engine_down.is_none() && fits {
         // A window may lie over the second row.
         if !view.windows.is_empty() {
-            widgets::blank(buf, screen.status, &view.theme);
-            status(buf, screen, model, view);
+            widgets::clear_area(buf, screen.status, &view.theme);
+            draw_status(buf, screen, model, view);
         }
         return;
     }
     let lines = prose::wrap_spans(&[span!(message.style; " {}", message.text)], width.saturating_sub(1), 1);
-    let top = widgets::top(screen.body, lines.len() as u16);
+    let top = widgets::top_rows(screen.body, lines.len() as u16);
     let lesson = screen.pane(Panel::Lesson).map(|pane| Rect { y: pane.area.y, ..top }.intersection(screen.body));
-    let is_free = |area: &Rect| !marked.iter().any(|marked| marked.intersects(*area));
+    let is_free = |area: &Rect| !highlighted_areas.iter().any(|marked| marked.intersects(*area));
     let area = [Some(top), lesson].into_iter().flatten().find(is_free).unwrap_or(top);
-    widgets::blank(buf, area, &view.theme);
+    widgets::clear_area(buf, area, &view.theme);
     widgets::lines(buf, area, lines);
 }
 
 /// Low disk space, faults, and running commands.
-fn state(model: Model, view: &View, width: usize) -> Vec<Span<'static>> {
+fn lab_state_spans(model: Model, view: &View, width: usize) -> Vec<Span<'static>> {
     let theme = &view.theme;
     let mut spans = vec![Span::raw(" ")];
     if let Some(free) = model.shared.disk_free.filter(|_| model.shared.disk_low) {
-        let (free, floor) = (metrics::bytes(free), metrics::bytes(model.shared.disk_floor));
+        let (free, floor) = (metrics::format_bytes(free), metrics::format_bytes(model.shared.disk_floor));
         let text = format!("▲ disk: {free} free, less than {floor}: writer paused");
         spans.extend([badge(&text, theme.badge_bad), Span::raw(" ")]);
     }
-    if let Some(text) = split_brain(model).or_else(|| election(model)) {
+    if let Some(text) = describe_split_brain(model).or_else(|| describe_election(model)) {
         spans.extend([badge(&prose::clip(&text, width.saturating_sub(4)), theme.badge_bad), Span::raw(" ")]);
     }
     let left = width.saturating_sub(prose::width_of(&spans));
-    spans.extend(faults(model, theme, width * 6 / 10, left));
+    spans.extend(fault_badges(model, theme, width * 6 / 10, left));
     if model.shared.stage == LabStage::Live {
         // Without the heartbeat PostgreSQL's own delays show: the screen must say so.
         let (word, style) = if model.heartbeat { ("heartbeat  ", theme.dim) } else { ("heartbeat off  ", theme.warn) };
@@ -250,7 +258,11 @@ fn state(model: Model, view: &View, width: usize) -> Vec<Span<'static>> {
         let text = if op.deferred {
             format!("{what} waits for a sample")
         } else {
-            format!("{} {what} {}", spinner(model.shared.now), metrics::elapsed(model.shared.now.ms_since(op.since)))
+            format!(
+                "{} {what} {}",
+                spinner_frame(model.shared.now),
+                metrics::format_elapsed(model.shared.now.ms_since(op.since))
+            )
         };
         let most = if width < 120 { 24 } else { 40 };
         spans.extend([Span::styled(prose::clip(&text, most), theme.info), Span::raw("  ")]);
@@ -258,26 +270,26 @@ fn state(model: Model, view: &View, width: usize) -> Vec<Span<'static>> {
     spans
 }
 
-fn split_brain(model: Model) -> Option<String> {
-    let all = model.split_brain()?;
+fn describe_split_brain(model: Model) -> Option<String> {
+    let all = model.split_brain_primaries()?;
     let (first, others) = all.split_first()?;
     let others = others.iter().map(|n| n.as_str()).collect::<Vec<_>>().join(", ");
     let writer = model.writer.plan.target.as_ref().map_or("nowhere", |n| n.as_str());
     Some(format!("SPLIT BRAIN: {first} and {others} accept writes; the writer is on {writer}"))
 }
 
-fn election(model: Model) -> Option<String> {
+fn describe_election(model: Model) -> Option<String> {
     if let Some(h) = model.waiting_election() {
         return Some(format!("the election waits for {}", h.waits_for.join(", ")));
     }
     let primary = model.primary.as_ref()?;
-    let (cause, left) = model.fails_over_in()?;
+    let (cause, left) = model.ms_until_failover()?;
     let why = if cause == FailoverCause::CutOff { "has lost every standby" } else { "is silent" };
-    Some(format!("{primary} {why}: failover in {}", metrics::elapsed(left)))
+    Some(format!("{primary} {why}: failover in {}", metrics::format_elapsed(left)))
 }
 
 /// As many badges as fit into the given width; with the number of the others, they take at most `left` columns.
-fn faults(model: Model, theme: &Theme, available: usize, left: usize) -> Vec<Span<'static>> {
+fn fault_badges(model: Model, theme: &Theme, badges_width: usize, max_total_width: usize) -> Vec<Span<'static>> {
     let faults = model.faults();
     if faults.is_empty() {
         // Another group may have faults.
@@ -287,29 +299,30 @@ fn faults(model: Model, theme: &Theme, available: usize, left: usize) -> Vec<Spa
     }
     let mut spans = Vec::new();
     // A split brain has a badge of its own.
-    let split = model.split_brain().is_some();
+    let split = model.split_brain_primaries().is_some();
     let faults: Vec<&Fault> = faults.iter().filter(|fault| !split || !matches!(fault, Fault::Rival(_))).collect();
     for (i, fault) in faults.iter().enumerate() {
-        let noticed = model.noticed_in(fault).filter(|_| available >= 60);
-        let noticed = noticed.map_or(String::new(), |ms| format!("; PostgreSQL notices in {}", metrics::elapsed(ms)));
+        let noticed = model.ms_until_fault_noticed(fault).filter(|_| badges_width >= 60);
+        let noticed =
+            noticed.map_or(String::new(), |ms| format!("; PostgreSQL notices in {}", metrics::format_elapsed(ms)));
         let text = node_badge::fault(fault) + &noticed;
         let rest = faults.len() - i;
         let more = format!("and {rest} more  ");
         let kept = if rest > 1 { more.len() } else { 0 };
-        let free = available.min(left.saturating_sub(kept)).saturating_sub(prose::width_of(&spans) + 3);
+        let free = badges_width.min(max_total_width.saturating_sub(kept)).saturating_sub(prose::width_of(&spans) + 3);
         if prose::width(&text) > free && (i > 0 || free < MIN_BADGE_WIDTH) {
             let number = if i > 0 { more } else { format!("{}  ", metrics::plural(rest, "fault")) };
             spans.push(Span::styled(number, theme.warn));
             return spans;
         }
-        spans.extend([badge(&prose::clip(&text, free), colour(fault, theme)), Span::raw(" ")]);
+        spans.extend([badge(&prose::clip(&text, free), fault_style(fault, theme)), Span::raw(" ")]);
     }
     spans.push(Span::raw(" "));
     spans
 }
 
 /// Faults that only slow or pause are warnings.
-fn colour(fault: &Fault, theme: &Theme) -> Style {
+fn fault_style(fault: &Fault, theme: &Theme) -> Style {
     match fault {
         Fault::Link(LinkFault { kind: LinkFaultKind::Slow(_) | LinkFaultKind::Throttle(_), .. })
         | Fault::Frozen(_)

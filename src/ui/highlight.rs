@@ -16,17 +16,17 @@ const DOUBLE: [(&str, &str); 8] =
     [("─━═", "═"), ("│┃║", "║"), ("╭┏╔", "╔"), ("╮┓╗", "╗"), ("╰┗╚", "╚"), ("╯┛╝", "╝"), ("├", "╠"), ("┤", "╣")];
 
 /// The areas on the screen that the text points at.
-pub(super) fn areas(screen: &ScreenLayout, lab: &Lab, view: &View) -> Vec<Rect> {
+pub(super) fn highlighted_areas(screen: &ScreenLayout, lab: &Lab, view: &View) -> Vec<Rect> {
     let cluster = screen.pane(Panel::Cluster).map(|pane| pane.area);
     let spots = lab.shared.script.as_ref().map_or(&[][..], Script::highlights);
     let area = |spot: &HighlightTarget| match spot {
-        HighlightTarget::Node(name) => cluster.and_then(|area| topology::area_of(area, lab, view, name)),
-        HighlightTarget::Part(_) => screen.pane(Panel::of_spot(spot)?).map(|pane| pane.area),
+        HighlightTarget::Node(name) => cluster.and_then(|area| topology::node_area(area, lab, view, name)),
+        HighlightTarget::Part(_) => screen.pane(Panel::for_highlight(spot)?).map(|pane| pane.area),
     };
     spots.iter().filter_map(area).collect()
 }
 
-pub(super) fn mark(buf: &mut Buffer, areas: &[Rect], theme: &Theme) {
+pub(super) fn draw_highlights(buf: &mut Buffer, areas: &[Rect], theme: &Theme) {
     let style = theme.key.bold();
     let screen = buf.area;
     for area in areas.iter().map(|area| area.intersection(screen)).filter(|area| !area.is_empty()) {
@@ -36,7 +36,7 @@ pub(super) fn mark(buf: &mut Buffer, areas: &[Rect], theme: &Theme) {
 }
 
 fn mark_frame(buf: &mut Buffer, area: Rect, style: Style) {
-    let inside = widgets::inside(area);
+    let inside = widgets::inside_border(area);
     for at in area.positions().filter(|at| !inside.contains(*at)) {
         let cell = &mut buf[at];
         if let Some((_, line)) = DOUBLE.iter().find(|(lines, _)| lines.contains(cell.symbol())) {

@@ -16,13 +16,13 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let mut rows: Vec<(u8, &KeyBinding)> = placed.filter(|(position, _)| *position > 0).collect();
     rows.sort_by_key(|(position, _)| *position);
     let Some((_, quit)) = rows.pop() else { return };
-    let quit = widgets::hint(quit.keys[0], quit.label, theme);
+    let quit = widgets::key_hint(quit.keys[0], quit.label, theme);
     let shown = rows.into_iter().filter(|_| model.shared.stage == LabStage::Live).filter_map(|(_, row)| {
         let is_available = row.unavailable_reason(model, view).is_none();
         if (row.continues_lesson() && model.shared.script.is_none()) || (!is_available && area.width < 120) {
             return None;
         }
-        let hint = widgets::hint(row.keys[0], row.label(model, view), theme);
+        let hint = widgets::key_hint(row.keys[0], row.label(model, view), theme);
         Some(if is_available { hint } else { hint.map(|span| span.style(theme.dim.dim())) })
     });
     let mut line = widgets::hint_line(shown, usize::from(area.width).saturating_sub(prose::width_of(&quit)));

@@ -7,12 +7,12 @@ use ratatui::style::Style;
 use ratatui::text::Line;
 
 use crate::model::Model;
-use crate::model::basics::text::{capitalize, plural, singular_or_plural};
+use crate::model::basics::text::{capitalize, count_with_noun, singular_or_plural};
 use crate::model::lessons::script::{Script, Step, StepKind};
 use crate::model::work::verdict::Verification;
 use crate::ui::theme::Glyphs;
 use crate::ui::view::View;
-use crate::ui::widgets::{self, below};
+use crate::ui::widgets::{self, skip_top_rows};
 use crate::ui::{lesson, node_badge, prose, writes};
 
 /// Columns and lines of a letter: two by two of its dots are one character.
@@ -25,7 +25,7 @@ const LESSON: u16 = 12;
 const QUARTERS: [&str; 16] = [" ", "▘", "▝", "▀", "▖", "▌", "▞", "▛", "▗", "▚", "▐", "▜", "▄", "▙", "▟", "█"];
 
 /// What matters most now, in a few words; in a lab of several groups with the name of the one shown.
-fn sentence(model: Model, view: &View) -> (String, Style) {
+fn headline_sentence(model: Model, view: &View) -> (String, Style) {
     let (text, style) = default_sentence(model, view);
     let teaches = model.shared.script.as_ref().is_some_and(|script| !script.is_over());
     let whose = model.group_name.as_ref().filter(|_| !teaches).map_or(String::new(), |group| format!("{group}: "));
@@ -37,30 +37,32 @@ fn default_sentence(model: Model, view: &View) -> (String, Style) {
     if model.shared.engine_down.is_some() {
         return ("The engine does not answer".to_owned(), theme.bad);
     }
-    if let Some(step) = model.shared.script.as_ref().filter(|script| !script.is_over()).and_then(Script::text_step) {
+    if let Some(step) =
+        model.shared.script.as_ref().filter(|script| !script.is_over()).and_then(Script::displayed_text_step)
+    {
         return lesson_sentence(model, step, view);
     }
-    if let Some(all) = model.split_brain() {
+    if let Some(all) = model.split_brain_primaries() {
         return (format!("{} primaries accept writes", all.len()), theme.bad);
     }
     if model.has_blocked_commits() {
         let whom = model.required_standbys().describe();
         let whom = if whom.is_empty() { String::new() } else { format!(" for {whom}") };
-        let count = model.waiting().len() as u64;
-        let text = format!("{} {}{whom}", plural(count, "commit"), singular_or_plural(count, "waits", "wait"));
+        let count = model.commits_awaiting_standby().len() as u64;
+        let text = format!("{} {}{whom}", count_with_noun(count, "commit"), singular_or_plural(count, "waits", "wait"));
         return (text, theme.warn);
     }
     if let Some(fault) = model.faults().first() {
         return (capitalize(node_badge::fault(fault).split_once(' ').map_or("", |(_, text)| text)), theme.warn);
     }
-    match model.verification.as_ref().and_then(Verification::gone) {
-        Some(lost @ 1..) => (lost_writes(lost), theme.bad),
+    match model.verification.as_ref().and_then(Verification::count_writes_on_no_node) {
+        Some(lost @ 1..) => (describe_lost_writes(lost), theme.bad),
         _ => (writes::describe_rate(model), theme.good),
     }
 }
 
-fn lost_writes(lost: u64) -> String {
-    format!("{} {} lost", plural(lost, "acknowledged write"), singular_or_plural(lost, "is", "are"))
+fn describe_lost_writes(lost: u64) -> String {
+    format!("{} {} lost", count_with_noun(lost, "acknowledged write"), singular_or_plural(lost, "is", "are"))
 }
 
 /// After an action, the key metric. Else of a question the sentence that asks, of its answer the right choice, else the heading.
@@ -70,9 +72,14 @@ fn lesson_sentence(model: Model, step: &Step, view: &View) -> (String, Style) {
     let found = model.verification.as_ref().filter(|verification| was_verified && verification.lost > 0);
     if let Some(found) = found {
         // A node that was not read may still have them.
-        let missing =
-            || plural(found.lost, "acknowledged write") + singular_or_plural(found.lost, " is missing", " are missing");
-        return (found.gone().filter(|gone| *gone > 0).map_or_else(missing, lost_writes), theme.bad);
+        let missing = || {
+            count_with_noun(found.lost, "acknowledged write")
+                + singular_or_plural(found.lost, " is missing", " are missing")
+        };
+        return (
+            found.count_writes_on_no_node().filter(|gone| *gone > 0).map_or_else(missing, describe_lost_writes),
+            theme.bad,
+        );
     }
     let metric = step.show.first().filter(|_| matches!(step.kind, StepKind::Observe(_)));
     (metric.map_or_else(|| step_sentence(model, step), |metric| capitalize(&view.metric(metric, model))), theme.strong)
@@ -80,7 +87,7 @@ fn lesson_sentence(model: Model, step: &Step, view: &View) -> (String, Style) {
 
 /// Whether all nodes were read between the text before the present one and this: what it found is what this text is about.
 fn is_freshly_verified(script: &Script) -> bool {
-    let Some(at) = script.text_at() else { return false };
+    let Some(at) = script.displayed_text_index() else { return false };
     let mut actions = script.steps[..at].iter().rev().take_while(|step| !step.is_text());
     let reads =
         |step: &Step| matches!(&step.kind, StepKind::Do(all) if all.iter().any(|one| one.to_string() == "verify"));
@@ -88,11 +95,11 @@ fn is_freshly_verified(script: &Script) -> bool {
 }
 
 fn step_sentence(model: Model, step: &Step) -> String {
-    let question = |of| model.shared.script.as_ref().and_then(|script| script.question(of));
+    let question = |of| model.shared.script.as_ref().and_then(|script| script.question_at_step(of));
     match &step.kind {
         StepKind::Reveal(of) => question(*of).and_then(|q| q.choices.get(q.answer).cloned()).unwrap_or_default(),
         StepKind::Ask(question) => {
-            let text = prose::in_one_line(&question.text);
+            let text = prose::collapse_whitespace(&question.text);
             let asked = text.split_inclusive(['.', '?', ':']).rfind(|sentence| sentence.trim_end().ends_with('?'));
             asked.unwrap_or(&text).trim().replace(['*', '`', '#'], "")
         }
@@ -101,7 +108,7 @@ fn step_sentence(model: Model, step: &Step) -> String {
 }
 
 /// The question that is asked now with its choices, if all of it fits.
-fn with_choices(text: &str, model: Model, area: Rect) -> Option<Vec<String>> {
+fn question_with_choices(text: &str, model: Model, area: Rect) -> Option<Vec<String>> {
     let script = model.shared.script.as_ref().filter(|script| !script.is_over())?;
     let choices: Vec<String> =
         lesson::text::choices(script).map(|(digit, choice)| format!("{digit} {choice}")).collect();
@@ -112,7 +119,7 @@ fn with_choices(text: &str, model: Model, area: Rect) -> Option<Vec<String>> {
 }
 
 /// The lines of the sentence that fit into an area; the last one ends in `...` if it is truncated.
-fn letter_lines(text: &str, area: Rect) -> Vec<String> {
+fn wrap_for_large_letters(text: &str, area: Rect) -> Vec<String> {
     let columns = usize::from(area.width / LETTER.0).max(1);
     let max_lines = usize::from((area.height / LETTER.1).clamp(1, LINES));
     let mut lines = prose::wrap_plain(text, columns);
@@ -123,33 +130,33 @@ fn letter_lines(text: &str, area: Rect) -> Vec<String> {
     lines
 }
 
-pub(super) fn height(area: Rect, model: Model, view: &View) -> u16 {
+pub(super) fn needed_height(area: Rect, model: Model, view: &View) -> u16 {
     if view.glyphs != Glyphs::All {
         return 2;
     }
-    let text = sentence(model, view).0;
+    let text = headline_sentence(model, view).0;
     let most = Rect { height: area.height.saturating_sub(LESSON), ..area };
     let half = Rect { height: area.height / 2, ..area };
-    let lines = with_choices(&text, model, most).unwrap_or_else(|| letter_lines(&text, half));
+    let lines = question_with_choices(&text, model, most).unwrap_or_else(|| wrap_for_large_letters(&text, half));
     (lines.len() as u16 * LETTER.1).min(area.height)
 }
 
 /// As ordinary text where the terminal has no quarters of characters.
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
-    let (text, style) = sentence(model, view);
+    let (text, style) = headline_sentence(model, view);
     if view.glyphs != Glyphs::All || area.height < LETTER.1 {
         return widgets::line(buf, area, Line::styled(text.to_uppercase(), style));
     }
-    let lines = with_choices(&text, model, area).unwrap_or_else(|| letter_lines(&text, area));
+    let lines = question_with_choices(&text, model, area).unwrap_or_else(|| wrap_for_large_letters(&text, area));
     for (number, line) in lines.iter().enumerate() {
-        let line_area = below(area, number as u16 * LETTER.1);
+        let line_area = skip_top_rows(area, number as u16 * LETTER.1);
         if line_area.height >= LETTER.1 {
-            letters(buf, line_area, line, style);
+            draw_large_letters(buf, line_area, line, style);
         }
     }
 }
 
-pub(super) fn letters(buf: &mut Buffer, area: Rect, text: &str, style: Style) {
+pub(super) fn draw_large_letters(buf: &mut Buffer, area: Rect, text: &str, style: Style) {
     for (number, letter) in text.chars().enumerate() {
         let dots = BASIC_FONTS.get(letter).or_else(|| LATIN_FONTS.get(letter)).unwrap_or([0; 8]);
         let left = area.x + number as u16 * LETTER.0;

@@ -6,7 +6,7 @@ use crate::model::Model;
 use crate::model::lessons::script::Script;
 use crate::ui::pane::Pane;
 use crate::ui::view::{Panel, View};
-use crate::ui::widgets::{below, top};
+use crate::ui::widgets::{skip_top_rows, top_rows};
 use crate::ui::{large_text, lesson, subscriptions};
 
 /// Below this width and height the screen says so instead of drawing.
@@ -49,51 +49,53 @@ impl ScreenLayout {
 }
 
 /// Divides the screen.
-pub(super) fn screen(area: Rect, model: Model, view: &View) -> ScreenLayout {
-    let line = |y| top(below(area, y), 1);
+pub(super) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayout {
+    let line = |y| top_rows(skip_top_rows(area, y), 1);
     let status = Rect { height: if area.height >= 24 { 2 } else { 1 }, ..line(1) };
     let lines = 2 + status.height + u16::from(view.past.is_some());
-    let body = top(below(area, 1 + status.height), area.height.saturating_sub(lines));
-    let (large, body) = rows(body, if view.large { large_text::height(body, model, view) } else { 0 });
+    let body = top_rows(skip_top_rows(area, 1 + status.height), area.height.saturating_sub(lines));
+    let (large, body) = split_rows(body, if view.large { large_text::needed_height(body, model, view) } else { 0 });
     let lesson = view.has_lesson(model);
     let mut all = PaneAllocator { panes: Vec::new(), model, view, pointed_at: highlighted_panels(model) };
     match (body.width, body.height) {
-        _ if view.zoom && !view.large && lesson && view.focus == Panel::Lesson => all.projector(body),
+        _ if view.zoom && !view.large && lesson && view.focus == Panel::Lesson => all.lay_out_for_projector(body),
         // The lesson's text, choices and hints belong to the large sentence.
-        (_, 22..) if view.large && lesson => all.projector(body),
-        _ if view.large && lesson => all.put(Panel::Lesson, body),
-        _ if (view.zoom || view.large) && !lesson && view.focus == Panel::Lesson => all.put(Panel::Cluster, body),
-        _ if view.zoom || view.large => all.put(view.focus, body),
-        (110.., 30..) => all.wide(body),
-        (78.., 20..) if lesson => all.medium_with_lesson(body),
-        (78.., 20..) => all.medium(body),
-        _ => all.narrow(body),
+        (_, 22..) if view.large && lesson => all.lay_out_for_projector(body),
+        _ if view.large && lesson => all.place_panel(Panel::Lesson, body),
+        _ if (view.zoom || view.large) && !lesson && view.focus == Panel::Lesson => {
+            all.place_panel(Panel::Cluster, body);
+        }
+        _ if view.zoom || view.large => all.place_panel(view.focus, body),
+        (110.., 30..) => all.lay_out_wide(body),
+        (78.., 20..) if lesson => all.lay_out_medium_with_lesson(body),
+        (78.., 20..) => all.lay_out_medium(body),
+        _ => all.lay_out_narrow(body),
     }
     let (timeline, hints) = (line(area.height.saturating_sub(2)), line(area.height.saturating_sub(1)));
     ScreenLayout { header: line(0), status, large, panes: all.panes, body, hints, timeline }
 }
 
 /// The screen at the size that the terminal reported last.
-pub(super) fn last_screen(model: Model, view: &View) -> ScreenLayout {
-    screen(Rect::new(0, 0, view.size.0, view.size.1), model, view)
+pub(super) fn layout_at_last_size(model: Model, view: &View) -> ScreenLayout {
+    divide_screen(Rect::new(0, 0, view.size.0, view.size.1), model, view)
 }
 
 /// The first line of the next page of the lesson's text; None where it ends on this one.
-pub(super) fn next_page(model: Model, view: &View) -> Option<usize> {
-    lesson::next_page(last_screen(model, view).pane(Panel::Lesson)?.area, model, view)
+pub(super) fn next_lesson_page_start(model: Model, view: &View) -> Option<usize> {
+    lesson::next_page_start(layout_at_last_size(model, view).pane(Panel::Lesson)?.area, model, view)
 }
 
 fn highlighted_panels(model: Model) -> Vec<Panel> {
-    model.shared.script.iter().flat_map(Script::highlights).filter_map(Panel::of_spot).collect()
+    model.shared.script.iter().flat_map(Script::highlights).filter_map(Panel::for_highlight).collect()
 }
 
 /// The first `height` rows, and the others.
-fn rows(area: Rect, height: u16) -> (Rect, Rect) {
-    (top(area, height), below(area, height))
+fn split_rows(area: Rect, height: u16) -> (Rect, Rect) {
+    (top_rows(area, height), skip_top_rows(area, height))
 }
 
 /// The first `width` columns, and the others.
-fn columns(area: Rect, width: u16) -> (Rect, Rect) {
+fn split_columns(area: Rect, width: u16) -> (Rect, Rect) {
     let width = width.min(area.width);
     (Rect { width, ..area }, Rect { x: area.x + width, width: area.width - width, ..area })
 }
@@ -108,7 +110,7 @@ struct PaneAllocator<'a> {
 }
 
 impl PaneAllocator<'_> {
-    fn put(&mut self, panel: Panel, area: Rect) {
+    fn place_panel(&mut self, panel: Panel, area: Rect) {
         self.panes.push(Pane { panel, area, deck: Vec::new() });
     }
 
@@ -118,7 +120,7 @@ impl PaneAllocator<'_> {
     }
 
     /// Gives several panels one pane.
-    fn put_tabbed(&mut self, panels: &[Panel], area: Rect) {
+    fn place_tabbed_panels(&mut self, panels: &[Panel], area: Rect) {
         let mut deck: Vec<Panel> = self.requested_panels().filter(|panel| !panels.contains(panel)).collect();
         deck.extend(panels);
         // The lesson's text is never displaced.
@@ -127,10 +129,10 @@ impl PaneAllocator<'_> {
         let (first, second) = (all.next(), all.next());
         // Two parts that the text points at are both seen, if they fit.
         if let Some((first, second)) = first.zip(second).filter(|_| area.height >= TWO_PARTS) {
-            let (upper, lower) = rows(area, area.height / 2);
-            self.put(first, upper);
+            let (upper, lower) = split_rows(area, area.height / 2);
+            self.place_panel(first, upper);
             self.panes.push(Pane { panel: second, area: lower, deck });
-        } else if let Some(panel) = first.or_else(|| self.view.latest(&deck)) {
+        } else if let Some(panel) = first.or_else(|| self.view.last_focused_panel(&deck)) {
             self.panes.push(Pane { panel, area, deck });
         }
     }
@@ -140,72 +142,76 @@ impl PaneAllocator<'_> {
     }
 
     /// Lines of the body that the lesson leaves free, where it could have all but `least`.
-    fn above_lesson(&self, body: Rect, least: u16) -> u16 {
-        let page = top(body, body.height.saturating_sub(least));
-        body.height.saturating_sub(lesson::height(page, self.model, self.view))
+    fn height_above_lesson(&self, body: Rect, min_height: u16) -> u16 {
+        let page = top_rows(body, body.height.saturating_sub(min_height));
+        body.height.saturating_sub(lesson::needed_height(page, self.model, self.view))
     }
 
-    fn wide(&mut self, body: Rect) {
+    fn lay_out_wide(&mut self, body: Rect) {
         let (model, lesson) = (self.model, self.view.has_lesson(self.model));
         let bottom = if lesson { (body.height * 38 / 100).clamp(13, 22) } else { (body.height / 5).clamp(7, 14) };
         // A line that the lesson's text leaves empty may be a standby's.
-        let wanted = model.nodes.len() as u16 + subscriptions::lines(model) + ABOVE_CHARTS + CHARTS;
+        let wanted = model.nodes.len() as u16 + subscriptions::table_height(model) + ABOVE_CHARTS + CHARTS;
         let least = body.height - bottom;
-        let free = if lesson { self.above_lesson(body, least) } else { 0 };
-        let (upper, foot) = rows(body, wanted.min(free).max(least));
+        let free = if lesson { self.height_above_lesson(body, least) } else { 0 };
+        let (upper, foot) = split_rows(body, wanted.min(free).max(least));
         if lesson && body.width >= SIDE_BY_SIDE_WIDTH {
-            let (left, right) = columns(foot, body.width * 56 / 100);
-            self.put(Panel::Lesson, left);
-            self.put(Panel::Journal, right);
+            let (left, right) = split_columns(foot, body.width * 56 / 100);
+            self.place_panel(Panel::Lesson, left);
+            self.place_panel(Panel::Journal, right);
         } else {
-            self.put(if lesson { Panel::Lesson } else { Panel::Journal }, foot);
+            self.place_panel(if lesson { Panel::Lesson } else { Panel::Journal }, foot);
         }
         // The cluster panel is wider where it shows several groups.
         let (share, widest) = if self.has_groups() { (47, 110) } else { (38, 76) };
-        let (left, right) = columns(upper, (body.width * share / 100).clamp(46, widest));
-        let (cluster, words) = rows(left, left.height - if left.height < 24 { 6 } else { 8 });
-        self.put(Panel::Cluster, cluster);
-        self.put(Panel::Words, words);
-        self.wide_right(right);
+        let (left, right) = split_columns(upper, (body.width * share / 100).clamp(46, widest));
+        let (cluster, words) = split_rows(left, left.height - if left.height < 24 { 6 } else { 8 });
+        self.place_panel(Panel::Cluster, cluster);
+        self.place_panel(Panel::Words, words);
+        self.lay_out_wide_right_side(right);
     }
 
-    fn wide_right(&mut self, right: Rect) {
-        let (standbys, table) = (self.model.nodes.len().saturating_sub(1) as u16, subscriptions::lines(self.model));
+    fn lay_out_wide_right_side(&mut self, right: Rect) {
+        let (standbys, table) =
+            (self.model.nodes.len().saturating_sub(1) as u16, subscriptions::table_height(self.model));
         // Without standbys there are only subscriptions, and no commit waits.
         let (lines, share) = if standbys == 0 && table > 0 { (2, 70) } else { (standbys.max(1) * 2 + 4, 55) };
-        let (above, charts) = rows(right, right.height - (right.height * 34 / 100).clamp(CHARTS, 16));
+        let (above, charts) = split_rows(right, right.height - (right.height * 34 / 100).clamp(CHARTS, 16));
         // A line for each standby comes before space for waiting commits.
         let least = (standbys + table + 3).min(above.height.saturating_sub(4));
-        let (replication, commits) = rows(above, (lines + table).min((above.height * share / 100).max(least)));
-        self.put(Panel::Replication, replication);
-        self.put(Panel::Commits, commits);
+        let (replication, commits) = split_rows(above, (lines + table).min((above.height * share / 100).max(least)));
+        self.place_panel(Panel::Replication, replication);
+        self.place_panel(Panel::Commits, commits);
         let is_asked = self.requested_panels().next().is_some();
         let is_narrow = !is_asked && charts.width < 90;
-        let (writes, rest) = columns(charts, charts.width * if is_narrow { 50 } else { 36 } / 100);
-        self.put(Panel::Writes, writes);
+        let (writes, rest) = split_columns(charts, charts.width * if is_narrow { 50 } else { 36 } / 100);
+        self.place_panel(Panel::Writes, writes);
         if is_narrow && self.panes.iter().all(|pane| pane.panel != Panel::Journal) {
-            self.put_tabbed(&[Panel::Latency, Panel::Throughput, Panel::Slots, Panel::Journal], rest);
+            self.place_tabbed_panels(&[Panel::Latency, Panel::Throughput, Panel::Slots, Panel::Journal], rest);
         } else if is_narrow || is_asked {
-            self.put_tabbed(&[Panel::Latency, Panel::Throughput, Panel::Slots], rest);
+            self.place_tabbed_panels(&[Panel::Latency, Panel::Throughput, Panel::Slots], rest);
         } else {
-            let (latency, rest) = columns(rest, rest.width / 2);
-            self.put(Panel::Latency, latency);
-            self.put_tabbed(&[Panel::Throughput, Panel::Slots], rest);
+            let (latency, rest) = split_columns(rest, rest.width / 2);
+            self.place_panel(Panel::Latency, latency);
+            self.place_tabbed_panels(&[Panel::Throughput, Panel::Slots], rest);
         }
     }
 
-    fn medium(&mut self, body: Rect) {
-        let (upper, rest) = rows(body, body.height * 40 / 100);
-        let replication = self.cluster_at_left(upper);
-        self.put(Panel::Replication, replication);
-        let (middle, rest) = rows(rest, rest.height.div_ceil(2));
-        let (words, commits) = columns(middle, body.width * 48 / 100);
-        self.put(Panel::Words, words);
-        self.put(Panel::Commits, commits);
-        self.put_tabbed(&[Panel::Writes, Panel::Latency, Panel::Throughput, Panel::Slots, Panel::Journal], rest);
+    fn lay_out_medium(&mut self, body: Rect) {
+        let (upper, rest) = split_rows(body, body.height * 40 / 100);
+        let replication = self.place_cluster_at_left(upper);
+        self.place_panel(Panel::Replication, replication);
+        let (middle, rest) = split_rows(rest, rest.height.div_ceil(2));
+        let (words, commits) = split_columns(middle, body.width * 48 / 100);
+        self.place_panel(Panel::Words, words);
+        self.place_panel(Panel::Commits, commits);
+        self.place_tabbed_panels(
+            &[Panel::Writes, Panel::Latency, Panel::Throughput, Panel::Slots, Panel::Journal],
+            rest,
+        );
     }
 
-    fn medium_with_lesson(&mut self, body: Rect) {
+    fn lay_out_medium_with_lesson(&mut self, body: Rect) {
         use Panel as P;
         let (nodes, most) = (self.model.nodes.len() as u16, body.height * 45 / 100);
         // Two lines for each node, as long as the text keeps more than half of a small screen. It needs no more than a page.
@@ -214,33 +220,33 @@ impl PaneAllocator<'_> {
         let least = lines.max(body.height.saturating_sub(PAGE));
         // Lines that the text leaves empty are the drawing's. A text that lacks some gets them: boxes may share borders.
         let tight = if self.has_groups() { least } else { (nodes * 2 + 1).clamp(5, least) };
-        let (upper, rest) = rows(body, self.above_lesson(body, least).max(tight));
-        let right = self.cluster_at_left(upper);
+        let (upper, rest) = split_rows(body, self.height_above_lesson(body, least).max(tight));
+        let right = self.place_cluster_at_left(upper);
         let deck = [P::Replication, P::Commits, P::Words, P::Writes, P::Latency, P::Throughput, P::Slots, P::Journal];
-        self.put_tabbed(&deck, right);
-        self.put(P::Lesson, rest);
+        self.place_tabbed_panels(&deck, right);
+        self.place_panel(P::Lesson, rest);
     }
 
     /// Returns the area next to the cluster. Side-by-side boxes need more width than a list; the subscriptions of several groups need that area.
-    fn cluster_at_left(&mut self, area: Rect) -> Rect {
-        let (cluster, right) = columns(area, area.width * if self.has_groups() { 43 } else { 45 } / 100);
-        self.put(Panel::Cluster, cluster);
+    fn place_cluster_at_left(&mut self, area: Rect) -> Rect {
+        let (cluster, right) = split_columns(area, area.width * if self.has_groups() { 43 } else { 45 } / 100);
+        self.place_panel(Panel::Cluster, cluster);
         right
     }
 
-    fn projector(&mut self, body: Rect) {
+    fn lay_out_for_projector(&mut self, body: Rect) {
         let least = body.height.saturating_sub(PAGE).max(body.height * 45 / 100);
-        let (cluster, lesson) = rows(body, least.max(self.above_lesson(body, least)));
-        self.put(Panel::Cluster, cluster);
-        self.put(Panel::Lesson, lesson);
+        let (cluster, lesson) = split_rows(body, least.max(self.height_above_lesson(body, least)));
+        self.place_panel(Panel::Cluster, cluster);
+        self.place_panel(Panel::Lesson, lesson);
     }
 
-    fn narrow(&mut self, body: Rect) {
+    fn lay_out_narrow(&mut self, body: Rect) {
         let lines = (self.model.nodes.len() + self.model.shared.group_names.len()) as u16 + 2;
-        let (cluster, rest) = rows(body, lines.clamp(3, body.height.max(6) / 2));
-        self.put(Panel::Cluster, cluster);
-        let mut deck = Panel::all_of(self.model);
+        let (cluster, rest) = split_rows(body, lines.clamp(3, body.height.max(6) / 2));
+        self.place_panel(Panel::Cluster, cluster);
+        let mut deck = Panel::all_available(self.model);
         deck.retain(|panel| *panel != Panel::Cluster && (*panel != Panel::Lesson || self.view.has_lesson(self.model)));
-        self.put_tabbed(&deck, rest);
+        self.place_tabbed_panels(&deck, rest);
     }
 }

@@ -28,9 +28,9 @@ struct LessonPage {
 
 impl LessonPage {
     fn of(area: Rect, script: &Script, model: Model, view: &View) -> Self {
-        let inner = widgets::inset(area.inner(Margin::new(1, 1)), 2);
-        let mut lines = markdown::render(&text::narration(script), usize::from(inner.width), &view.theme);
-        let mut foot = footer(script, model, inner, &lines, view);
+        let inner = widgets::inset_horizontally(area.inner(Margin::new(1, 1)), 2);
+        let mut lines = markdown::render(&text::current_narration(script), usize::from(inner.width), &view.theme);
+        let mut foot = footer_lines(script, model, inner, &lines, view);
         // The keys that would continue apply to the present.
         if let Some(last) = foot.last_mut().filter(|_| view.past.is_some() && script.is_over()) {
             last.spans.truncate(1);
@@ -38,36 +38,36 @@ impl LessonPage {
         let tall = (foot.len() as u16 + 1).min(inner.height.saturating_sub(2));
         let text = Rect { height: inner.height - tall, ..inner };
         // When space is short, drop the blank line below the heading.
-        if lines.len() > usize::from(text.height) && has_gap(&lines) {
+        if lines.len() > usize::from(text.height) && has_gap_after_heading(&lines) {
             lines.remove(1);
         }
         let height = usize::from(text.height);
         // A hint is below the text: the end is shown.
         let hinted = script.hints > 0 && script.reread.is_none();
-        let unscrolled = || if hinted { usize::MAX } else { auto_page(script, model, lines.len(), height) };
+        let unscrolled = || if hinted { usize::MAX } else { autoplay_first_line(script, model, lines.len(), height) };
         let first = view.scroll.get(&Panel::Lesson).copied().unwrap_or_else(unscrolled);
         let first = first.min(lines.len().saturating_sub(height));
         Self { text, foot, lines, first }
     }
 
-    fn hidden(&self) -> usize {
+    fn lines_below_page(&self) -> usize {
         self.lines.len().saturating_sub(self.first + usize::from(self.text.height))
     }
 }
 
 /// Whether a blank line follows the heading.
-fn has_gap(text: &[Line<'_>]) -> bool {
+fn has_gap_after_heading(text: &[Line<'_>]) -> bool {
     text.get(1).is_some_and(|line| line.width() == 0)
 }
 
 /// Lines that the text leaves free, where others take so many. For one of them it gives up the gap below its heading.
-fn spare_lines(text: &[Line<'_>], height: usize, taken: usize) -> usize {
-    let all = text.len() + 1 + taken;
-    if height == all { usize::from(has_gap(text)) } else { height.saturating_sub(all) }
+fn spare_lines(text: &[Line<'_>], height: usize, reserved_lines: usize) -> usize {
+    let all = text.len() + 1 + reserved_lines;
+    if height == all { usize::from(has_gap_after_heading(text)) } else { height.saturating_sub(all) }
 }
 
 /// Lines that the panel needs for its text and all below it, where it could have this area.
-pub(super) fn height(area: Rect, model: Model, view: &View) -> u16 {
+pub(super) fn needed_height(area: Rect, model: Model, view: &View) -> u16 {
     let Some(script) = &model.shared.script else { return 0 };
     let page = LessonPage::of(area, script, model, view);
     // The frame, and the line between text and foot; a page has two lines of text at least.
@@ -75,40 +75,41 @@ pub(super) fn height(area: Rect, model: Model, view: &View) -> u16 {
 }
 
 /// The first line of the next page in this area; None where the text ends on this one.
-pub(super) fn next_page(area: Rect, model: Model, view: &View) -> Option<usize> {
+pub(super) fn next_page_start(area: Rect, model: Model, view: &View) -> Option<usize> {
     let page = LessonPage::of(area, model.shared.script.as_ref()?, model, view);
-    (page.hidden() > 0).then(|| page.first + page_of(usize::from(page.text.height)))
+    (page.lines_below_page() > 0).then(|| page.first + page_scroll_lines(usize::from(page.text.height)))
 }
 
 /// How far a page scrolls: two lines are seen again.
-fn page_of(height: usize) -> usize {
+fn page_scroll_lines(height: usize) -> usize {
     height.saturating_sub(2).max(1)
 }
 
 /// The first line shown in autoplay, where pages turn automatically as the reading time passes.
-fn auto_page(script: &Script, model: Model, lines: usize, height: usize) -> usize {
-    let Some((left, whole)) = script.autoplay_countdown(model.shared.now).filter(|(_, whole)| *whole > 0) else {
+fn autoplay_first_line(script: &Script, model: Model, line_count: usize, height: usize) -> usize {
+    let Some((left, whole)) = script.autoplay_left_and_total_ms(model.shared.now).filter(|(_, whole)| *whole > 0)
+    else {
         return 0;
     };
-    let pages = 1 + lines.saturating_sub(height).div_ceil(page_of(height)) as u64;
-    (pages * (whole - left) / whole) as usize * page_of(height)
+    let pages = 1 + line_count.saturating_sub(height).div_ceil(page_scroll_lines(height)) as u64;
+    (pages * (whole - left) / whole) as usize * page_scroll_lines(height)
 }
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let Some(script) = &model.shared.script else { return };
-    let corner = corner(script, theme);
+    let corner = position_corner_note(script, theme);
     let available = usize::from(area.width).saturating_sub(corner.width() + 8);
     let chapter = script.chapter_of(script.current_index()).map(|(_, name)| name);
     let whole = chapter.map_or_else(|| script.title.clone(), |name| format!("{} · {name}", script.title));
     // The chapter says better where the lesson is. And the lesson's title could give away the answer to a question.
-    let asks = text::question(script).is_some();
+    let asks = text::current_question(script).is_some();
     let title =
         if prose::width(&whole) <= available && !asks { whole } else { chapter.unwrap_or(&script.title).to_owned() };
-    widgets::panel(buf, area, prose::clip(&title, available), view.focus == Panel::Lesson, theme);
-    widgets::corner(buf, area, corner);
+    widgets::draw_panel_frame(buf, area, prose::clip(&title, available), view.focus == Panel::Lesson, theme);
+    widgets::draw_top_corner_note(buf, area, corner);
     let page = LessonPage::of(area, script, model, view);
-    let (hidden, text) = (page.hidden(), page.text);
+    let (hidden, text) = (page.lines_below_page(), page.text);
     let shown = usize::from(text.height).saturating_sub(usize::from(hidden > 0));
     widgets::lines(buf, text, page.lines.into_iter().skip(page.first).take(shown));
     if hidden > 0 {
@@ -122,15 +123,19 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     widgets::lines(buf, inside, std::iter::once(Line::styled(line, theme.border)).chain(page.foot));
 }
 
-fn corner(script: &Script, theme: &Theme) -> Line<'static> {
-    let (at, of) = script.page();
+fn position_corner_note(script: &Script, theme: &Theme) -> Line<'static> {
+    let (at, of) = script.page_number_and_total();
     let step = span!(theme.dim; "text {at} of {of}");
     let is_auto = script.autoplay_since.is_some() && !script.is_over();
-    if is_auto { line![span!(theme.key; "▶ auto ×{}", script.pace()), "  ", step] } else { step.into() }
+    if is_auto {
+        line![span!(theme.key; "▶ auto ×{}", script.reading_speed_factor()), "  ", step]
+    } else {
+        step.into()
+    }
 }
 
-fn choices(script: &Script, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let answered = script.text_at().and_then(|at| script.answers.get(&at));
+fn quiz_choice_lines(script: &Script, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+    let answered = script.displayed_text_index().and_then(|at| script.answers.get(&at));
     let one = |(digit, choice): (usize, &String)| {
         let (sign, style) = if answered == Some(&(digit - 1)) { ("▸", theme.strong) } else { (" ", Style::new()) };
         prose::wrap_spans(&[span!(theme.key; "{sign}{digit}  "), Span::styled(choice, style)], width, 4)
@@ -141,13 +146,14 @@ fn choices(script: &Script, width: usize, theme: &Theme) -> Vec<Line<'static>> {
 /// The metrics that the text refers to, as they are now. Of a goal: what is reached, and what is still to be done.
 fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
-    let goal = script.goal();
+    let goal = script.current_goal_conditions();
     // Those of a question belong to its answer.
-    let shown = script.text_step().filter(|step| step.word() != "ask").map_or(&[][..], |step| &step.show);
+    let shown =
+        script.displayed_text_step().filter(|step| step.kind_name() != "ask").map_or(&[][..], |step| &step.show);
     let shown = shown.iter().filter(|metric| goal.iter().all(|condition| condition.metric() != *metric));
     let asked = |(n, condition): (usize, &Condition)| {
         let sign = if script.met.get(n) == Some(&true) { ("✔\u{a0}", theme.good) } else { ("○\u{a0}", theme.warn) };
-        (sign, view.goal(condition, model))
+        (sign, view.describe_goal(condition, model))
     };
     let all = goal.iter().enumerate().map(asked);
     let mut spans = Vec::new();
@@ -167,40 +173,41 @@ fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec
 }
 
 /// What stays on the screen however long the text is: metrics, choices, the last check, and what happens now.
-fn footer(script: &Script, model: Model, area: Rect, text: &[Line<'_>], view: &View) -> Vec<Line<'static>> {
+fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let (width, height) = (usize::from(area.width), area.height);
     let mut lines = metric_lines(script, model, width, view);
-    lines.extend(choices(script, width, theme));
-    let vote = view.audience.as_ref().and_then(|audience| audience.vote(script, false));
+    lines.extend(quiz_choice_lines(script, width, theme));
+    let vote = view.audience.as_ref().and_then(|audience| audience.describe_votes(script, false));
     lines.extend(vote.iter().flat_map(|vote| prose::wrap(vote, theme.info, width)));
     let above = lines.len();
     // A check that held is no news to a learner. A failed one gets more lines where the lesson stopped for it: the text above is over then.
-    let checked = |step: &Step| !step.is_text() && (step.checks() || step.word() == "wait");
+    let checked = |step: &Step| !step.is_text() && (step.has_check() || step.kind_name() == "wait");
     let last = script.steps.iter().zip(&script.results).rev().find(|(step, result)| !result.ok || checked(step));
     if let Some((step, result)) = last.filter(|(_, result)| !result.ok) {
-        let most = if script.stopped_at().is_some() { usize::from(height.saturating_sub(5).max(1)) } else { 3 };
+        let most = if script.fatal_step_index().is_some() { usize::from(height.saturating_sub(5).max(1)) } else { 3 };
         let mut evidence = prose::wrap_spans(&[span!(theme.bad; "✖ {}", result.describe(step))], width, 2);
-        prose::keep_lines(&mut evidence, most, width);
+        prose::truncate_lines(&mut evidence, most, width);
         lines.extend(evidence);
     }
     if script.is_text_stale(model.shared.now) {
         lines.push(Line::styled("▲ Out of date: the cluster has changed since.", theme.warn));
     }
-    match (script.stopped_at(), script.reread) {
-        (Some(at), None) => lines.extend(stopped(script, at, width, theme)),
-        (None, None) if script.is_over() => lines.extend(finished(script, width, view)),
-        _ => lines.extend(next::lines(script, model, width, view)),
+    match (script.fatal_step_index(), script.reread) {
+        (Some(at), None) => lines.extend(failed_step_lines(script, at, width, theme)),
+        (None, None) if script.is_over() => lines.extend(finished_lesson_lines(script, width, view)),
+        _ => lines.extend(next::next_action_lines(script, model, width, view)),
     }
     let spare = spare_lines(text, usize::from(height), lines.len()).min(if height < 14 { 3 } else { 6 });
-    let sql = sql_answers::lines(script, model, (width, spare), theme);
+    let sql = sql_answers::statement_lines(script, model, (width, spare), theme);
     lines.splice(above..above, sql);
     lines
 }
 
 /// The keys that help are a span after the first: in the past they are cut off.
-fn stopped(script: &Script, at: usize, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let badge = widgets::badge(&format!("✖ Stopped at step {} of {}", at + 1, script.steps.len()), theme.badge_bad);
+fn failed_step_lines(script: &Script, step_index: usize, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+    let badge =
+        widgets::badge(&format!("✖ Stopped at step {} of {}", step_index + 1, script.steps.len()), theme.badge_bad);
     let offer = "[ restarts the chapter, X leaves";
     match width {
         ..60 => vec![Line::from(badge), line!["", Span::styled(offer, theme.key)]],
@@ -209,16 +216,16 @@ fn stopped(script: &Script, at: usize, width: usize, theme: &Theme) -> Vec<Line<
     }
 }
 
-fn finished(script: &Script, width: usize, view: &View) -> Vec<Line<'static>> {
+fn finished_lesson_lines(script: &Script, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
-    let (good, bad) = script.tally();
+    let (good, bad) = script.passed_and_failed_counts();
     let (sign, style) = if bad == 0 { ("✔", theme.badge_good) } else { ("✖", theme.badge_bad) };
     let held = format!("{sign} Finished: {good} of {} checks passed", good + bad);
-    let score = match script.score() {
+    let score = match script.correct_and_total_answers() {
         (_, 0) => String::new(),
         (right, asked) => format!("{right} of {asked} questions right"),
     };
-    let next = if view.next_lesson(script).is_some() { "N next lesson  " } else { "" };
+    let next = if view.next_lesson_name(script).is_some() { "N next lesson  " } else { "" };
     if width < 60 {
         let below = line![format!(" {score}"), span!(theme.key; "  {next}X leaves")];
         return vec![Line::from(widgets::badge(&held, style)), below];

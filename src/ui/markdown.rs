@@ -13,7 +13,7 @@ pub(super) fn render(text: &str, width: usize, theme: &Theme) -> Vec<Line<'stati
     for event in Parser::new(text) {
         out.event(event);
     }
-    out.flush("");
+    out.finish_paragraph("");
     while out.lines.last().is_some_and(|l| l.width() == 0) {
         out.lines.pop();
     }
@@ -36,26 +36,26 @@ struct MarkdownRenderer {
 impl MarkdownRenderer {
     fn event(&mut self, event: Event<'_>) {
         match event {
-            Event::Start(tag) => self.start(&tag),
-            Event::End(tag) => self.end(tag),
-            Event::Text(text) if self.code => self.block(&text),
+            Event::Start(tag) => self.start_tag(&tag),
+            Event::End(tag) => self.end_tag(tag),
+            Event::Text(text) if self.code => self.push_code_block(&text),
             Event::Text(text) | Event::InlineHtml(text) | Event::Html(text) => self.text(&text),
             Event::Code(text) => self.spans.push(Span::styled(text.into_string(), self.theme.code)),
             Event::SoftBreak => self.text(" "),
             Event::HardBreak => self.text("\n"),
-            Event::Rule => self.gap(),
+            Event::Rule => self.ensure_blank_line(),
             _ => {}
         }
     }
 
-    fn start(&mut self, tag: &Tag<'_>) {
+    fn start_tag(&mut self, tag: &Tag<'_>) {
         match tag {
-            Tag::Strong => self.push(self.theme.strong),
-            Tag::Emphasis => self.push(Style::new().italic().underlined()),
-            Tag::Heading { .. } => self.push(self.theme.title),
+            Tag::Strong => self.push_style(self.theme.strong),
+            Tag::Emphasis => self.push_style(Style::new().italic().underlined()),
+            Tag::Heading { .. } => self.push_style(self.theme.title),
             Tag::BlockQuote(_) => self.quote = true,
             Tag::List(first) => {
-                self.item(); // the text before an inner list
+                self.finish_list_item(); // the text before an inner list
                 self.lists.push(*first);
             }
             Tag::CodeBlock(_) => self.code = true,
@@ -63,39 +63,39 @@ impl MarkdownRenderer {
         }
     }
 
-    fn end(&mut self, tag: TagEnd) {
+    fn end_tag(&mut self, tag: TagEnd) {
         match tag {
             TagEnd::Strong | TagEnd::Emphasis => _ = self.styles.pop(),
             TagEnd::Heading(_) => {
                 self.styles.pop();
-                self.flush("");
-                self.gap();
+                self.finish_paragraph("");
+                self.ensure_blank_line();
             }
-            TagEnd::Paragraph if self.quote => self.flush("│ "),
+            TagEnd::Paragraph if self.quote => self.finish_paragraph("│ "),
             TagEnd::Paragraph if self.lists.is_empty() => {
-                self.flush("");
-                self.gap();
+                self.finish_paragraph("");
+                self.ensure_blank_line();
             }
-            TagEnd::Item => self.item(),
+            TagEnd::Item => self.finish_list_item(),
             TagEnd::List(_) => {
                 self.lists.pop();
                 if self.lists.is_empty() {
-                    self.gap();
+                    self.ensure_blank_line();
                 }
             }
             TagEnd::CodeBlock => {
                 self.code = false;
-                self.gap();
+                self.ensure_blank_line();
             }
             TagEnd::BlockQuote(_) => {
                 self.quote = false;
-                self.gap();
+                self.ensure_blank_line();
             }
             _ => {}
         }
     }
 
-    fn push(&mut self, style: Style) {
+    fn push_style(&mut self, style: Style) {
         let below = self.styles.last().copied().unwrap_or_default();
         self.styles.push(below.patch(style));
     }
@@ -105,14 +105,14 @@ impl MarkdownRenderer {
         self.spans.push(Span::styled(text.to_owned(), style));
     }
 
-    fn block(&mut self, text: &str) {
+    fn push_code_block(&mut self, text: &str) {
         for line in text.trim_end_matches('\n').split('\n') {
             let clipped = prose::clip(line, self.width.saturating_sub(4));
             self.lines.push(line![Span::raw("  "), span!(self.theme.code; " {clipped} ")]);
         }
     }
 
-    fn item(&mut self) {
+    fn finish_list_item(&mut self) {
         if self.spans.is_empty() {
             return;
         }
@@ -124,20 +124,20 @@ impl MarkdownRenderer {
             }
             _ => format!("{inner}• "),
         };
-        self.flush(&mark);
+        self.finish_paragraph(&mark);
     }
 
     /// Ends a paragraph: its first line begins with `mark`, the others are indented as far.
-    fn flush(&mut self, mark: &str) {
+    fn finish_paragraph(&mut self, first_line_prefix: &str) {
         if self.spans.is_empty() {
             return;
         }
-        let mut spans = vec![Span::styled(mark.to_owned(), self.theme.dim)];
+        let mut spans = vec![Span::styled(first_line_prefix.to_owned(), self.theme.dim)];
         spans.append(&mut self.spans);
-        self.lines.extend(prose::wrap_spans(&spans, self.width, prose::width(mark)));
+        self.lines.extend(prose::wrap_spans(&spans, self.width, prose::width(first_line_prefix)));
     }
 
-    fn gap(&mut self) {
+    fn ensure_blank_line(&mut self) {
         if self.lines.last().is_some_and(|l| l.width() > 0) {
             self.lines.push(Line::default());
         }

@@ -14,7 +14,7 @@ pub(super) struct NodeBadge {
     pub style: Style,
 }
 
-pub(super) fn of(model: Model, node: &Node, theme: &Theme) -> NodeBadge {
+pub(super) fn badge_for_node(model: Model, node: &Node, theme: &Theme) -> NodeBadge {
     let face = |glyph, word, style| NodeBadge { glyph, word, style };
     match node.state {
         NodeState::Frozen => face("❄", "frozen", theme.warn),
@@ -26,7 +26,7 @@ pub(super) fn of(model: Model, node: &Node, theme: &Theme) -> NodeBadge {
         _ => match &node.sample {
             None => face("◌", "starting", theme.dim),
             Some(s) if s.role == Role::Primary => face("◆", "primary", theme.primary),
-            Some(_) if model.stopped_by(&node.name).is_some() => face("◇", "no replay", theme.bad),
+            Some(_) if model.describe_pausing_shortfall(&node.name).is_some() => face("◇", "no replay", theme.bad),
             Some(s) if s.replay_paused => face("◇", "paused", theme.warn),
             Some(_) => face("◇", "standby", theme.standby),
         },
@@ -35,7 +35,7 @@ pub(super) fn of(model: Model, node: &Node, theme: &Theme) -> NodeBadge {
 
 pub(super) fn fault(fault: &Fault) -> String {
     match fault {
-        Fault::Link(fault) => format!("{} {fault}", fault.kind.sign()),
+        Fault::Link(fault) => format!("{} {fault}", fault.kind.display_symbol()),
         Fault::Isolated(end) => format!("╳ {end} is isolated"),
         Fault::CutOff(regions) => match &regions[..] {
             [a, b] => format!("╳ {a} and {b} are cut off from each other"),

@@ -9,7 +9,7 @@ use ratatui::text::{Line, Span};
 use serde::{Deserialize, Serialize};
 
 use crate::model::lessons::script::{Script, StepKind, StepProgress};
-use crate::model::{Shared, Stamp, safe_text};
+use crate::model::{Shared, Stamp, escape_control_chars};
 use crate::ui::class::Schedule;
 use crate::ui::theme::Theme;
 use crate::ui::view::View;
@@ -58,26 +58,26 @@ pub struct Notes {
 
 impl Notes {
     /// The notes of the lesson that is running; None without one.
-    pub fn of(lab: &Shared) -> Option<Self> {
+    pub fn for_running_lesson(lab: &Shared) -> Option<Self> {
         let script = lab.script.as_ref()?;
         let at = script.current_index();
-        let continues = script.stopped_at().is_none();
+        let continues = script.fatal_step_index().is_none();
         let note = |step: usize| script.steps.get(step).and_then(|s| s.note.clone());
         // A text's note holds until the next text, while the steps behind it play out.
-        let from = script.text_at().unwrap_or(at).min(at);
+        let from = script.displayed_text_index().unwrap_or(at).min(at);
         Some(Self {
             title: script.title.clone(),
             chapter: script.chapter_of(at).map(|(_, name)| name.to_owned()),
-            step: script.page_of(at),
-            steps: script.page_of(script.steps.len()),
-            now: step(script, at).unwrap_or_else(|| "the lesson is over".to_owned()),
-            state: state(script, lab.now).to_owned(),
+            step: script.page_number_of_step(at),
+            steps: script.page_number_of_step(script.steps.len()),
+            now: describe_step(script, at).unwrap_or_else(|| "the lesson is over".to_owned()),
+            state: playback_state_label(script, lab.now).to_owned(),
             text: super::lesson::text::text(script),
             chapter_number: script.chapter_of(at).map_or(0, |(number, _)| number),
             note: (from..=at).rev().find_map(note),
-            next: step(script, at + 1).filter(|_| continues),
+            next: describe_step(script, at + 1).filter(|_| continues),
             coming: (at + 1..script.steps.len())
-                .find_map(|i| Some((script.page_of(i), note(i)?)))
+                .find_map(|i| Some((script.page_number_of_step(i), note(i)?)))
                 .filter(|_| continues),
             began_us: script.started_at.map(|Stamp(us)| us),
             ..Self::default()
@@ -85,26 +85,27 @@ impl Notes {
     }
 
     /// How long the lesson has been running, in minutes and seconds; `now` is the age of its lab in microseconds.
-    pub fn clock(&self, now: u64) -> String {
-        Stamp(now.saturating_sub(self.began_us.unwrap_or(now))).clock()
+    pub fn format_running_time(&self, lab_age_us: u64) -> String {
+        Stamp(lab_age_us.saturating_sub(self.began_us.unwrap_or(lab_age_us))).format_elapsed()
     }
 
     /// "text 3 of 12 · chapter"
-    fn position(&self) -> String {
+    fn describe_position(&self) -> String {
         let chapter = self.chapter.as_ref().map_or(String::new(), |name| format!(" · {name}"));
         format!("text {} of {}{chapter}", self.step.min(self.steps), self.steps)
     }
 
     /// As plain lines; `now` as for `clock`.
-    pub fn lines(&self, now: u64) -> String {
-        let mut text = format!("{}  {}\n", self.clock(now), safe_text(&self.position()));
+    pub fn to_plain_text(&self, lab_age_us: u64) -> String {
+        let mut text =
+            format!("{}  {}\n", self.format_running_time(lab_age_us), escape_control_chars(&self.describe_position()));
         let mut part = |word: &str, what: &str| {
             for (n, line) in what.lines().enumerate() {
-                text.push_str(&format!("  {:<5} {}\n", if n == 0 { word } else { "" }, safe_text(line)));
+                text.push_str(&format!("  {:<5} {}\n", if n == 0 { word } else { "" }, escape_control_chars(line)));
             }
         };
         if let Some(class) = &self.class {
-            part("class", &class.clock(now));
+            part("class", &class.describe_time_vs_plan(lab_age_us));
         }
         part("shown", self.shows.as_deref().unwrap_or_default());
         part("class", &self.audience.join("\n"));
@@ -117,95 +118,104 @@ impl Notes {
 }
 
 /// A step in a line, with a question's answer: only the presenter reads it.
-fn step(script: &Script, at: usize) -> Option<String> {
-    let step = script.steps.get(at)?;
+fn describe_step(script: &Script, step_index: usize) -> Option<String> {
+    let step = script.steps.get(step_index)?;
     let text = match &step.kind {
         StepKind::Ask(question) => {
             format!("ask {} (right is {}: {})", step.headline(), question.answer + 1, question.correct_choice())
         }
-        StepKind::Reveal(of) => format!("answer to text {}", script.page_of(*of)),
+        StepKind::Reveal(of) => format!("answer to text {}", script.page_number_of_step(*of)),
         StepKind::Observe(_) => format!("observe {}", step.headline()),
-        _ => format!("{} {}", step.word(), step.headline()),
+        _ => format!("{} {}", step.kind_name(), step.headline()),
     };
-    Some(prose::in_one_line(&text))
+    Some(prose::collapse_whitespace(&text))
 }
 
-fn state(script: &Script, now: Stamp) -> &'static str {
+fn playback_state_label(script: &Script, now: Stamp) -> &'static str {
     match script.progress {
-        _ if script.stopped_at().is_some() => "stopped: it failed",
+        _ if script.fatal_step_index().is_some() => "stopped: it failed",
         _ if script.is_over() => "over",
         _ if script.reread.is_some() => "an earlier text is read again",
         _ if script.is_fast_forwarding() => "fast-forwarding",
-        _ if script.suspended_by(now).is_some() => "paused while the learner experiments; Space resets the lab",
+        _ if script.suspending_command(now).is_some() => "paused while the learner experiments; Space resets the lab",
         StepProgress::AwaitingLearner(_) => "waits for the learner to do it; Space lets the lab do it",
         StepProgress::Reading(_) if script.autoplay_since.is_some() => "continues automatically after a reading time",
         StepProgress::Reading(_) => "waits for Space",
         StepProgress::Asking(_) => "waits for an answer",
-        _ if !script.goal().is_empty() => "waits until the goal is reached",
+        _ if !script.current_goal_conditions().is_empty() => "waits until the goal is reached",
         _ => "continues automatically when it is done",
     }
 }
 
 /// Draws the time between two labs: no notes, and `why`.
 pub fn render_waiting(frame: &mut Frame, why: &str, view: &View) {
-    super::canvas(frame.buffer_mut(), view, |buf| {
+    super::draw_with_screen_setup(frame.buffer_mut(), view, |buf| {
         let theme = &view.theme;
-        head(buf, " notes", theme);
+        draw_header(buf, " notes", theme);
         let body = draw_footer(buf, &["  q quits"], theme.dim);
         let width = usize::from(body.width);
         let mut lines = prose::wrap("Waiting for a lesson: replab play 07", theme.strong, width);
-        lines.extend(prose::wrap(&safe_text(why), theme.dim, width));
+        lines.extend(prose::wrap(&escape_control_chars(why), theme.dim, width));
         widgets::lines(buf, body, lines);
     });
 }
 
-fn head(buf: &mut Buffer, text: &str, theme: &Theme) {
-    let head = widgets::top(buf.area, 1);
+fn draw_header(buf: &mut Buffer, text: &str, theme: &Theme) {
+    let head = widgets::top_rows(buf.area, 1);
     buf.set_style(head, theme.badge);
-    widgets::line(buf, head, prose::clipped(text, theme.strong, usize::from(head.width).saturating_sub(9)));
+    widgets::line(buf, head, prose::clipped_line(text, theme.strong, usize::from(head.width).saturating_sub(9)));
 }
 
 /// Draws the last lines, and returns the area between them and the head.
 fn draw_footer(buf: &mut Buffer, texts: &[&str], style: Style) -> Rect {
     let (area, above) = (buf.area, buf.area.height.saturating_sub(texts.len() as u16));
-    let lines = texts.iter().map(|text| prose::clipped(text, style, usize::from(area.width)));
-    widgets::lines(buf, widgets::below(area, above), lines);
-    widgets::inset(widgets::below(widgets::top(area, above), 2), 2)
+    let lines = texts.iter().map(|text| prose::clipped_line(text, style, usize::from(area.width)));
+    widgets::lines(buf, widgets::skip_top_rows(area, above), lines);
+    widgets::inset_horizontally(widgets::skip_top_rows(widgets::top_rows(area, above), 2), 2)
 }
 
 /// Draws the notes. `now` is the lab's age in microseconds.
-pub fn render(frame: &mut Frame, lab: &str, notes: Option<&Notes>, now: u64, view: &View) {
-    super::canvas(frame.buffer_mut(), view, |buf| draw(buf, lab, notes, now, &view.theme));
+pub fn render(frame: &mut Frame, lab_name: &str, notes: Option<&Notes>, lab_age_us: u64, view: &View) {
+    super::draw_with_screen_setup(frame.buffer_mut(), view, |buf| draw(buf, lab_name, notes, lab_age_us, &view.theme));
 }
 
-fn draw(buf: &mut Buffer, lab: &str, notes: Option<&Notes>, now: u64, theme: &Theme) {
+fn draw(buf: &mut Buffer, lab_name: &str, notes: Option<&Notes>, lab_age_us: u64, theme: &Theme) {
     const KEYS: [&str; 2] = [
         "  Space next   Backspace back   1-9 answer   H hint   [ ] chapter   q quits",
         "  projector: Z large  t past  J steps  i SQL  Tab panel  U share  N next lesson",
     ];
     let title = notes.map_or("no lesson is running", |notes| &notes.title);
-    head(buf, &format!(" notes · {title} · lab {}", safe_text(lab)), theme);
+    draw_header(buf, &format!(" notes · {title} · lab {}", escape_control_chars(lab_name)), theme);
     let Some(notes) = notes else { return };
-    widgets::at_right(buf, buf.area, Line::styled(format!(" {} ", notes.clock(now)), theme.strong));
+    widgets::draw_right_aligned(
+        buf,
+        buf.area,
+        Line::styled(format!(" {} ", notes.format_running_time(lab_age_us)), theme.strong),
+    );
     let body = match &notes.shows {
         Some(shows) => {
-            let shows = format!("  The projector shows {}.", safe_text(shows));
+            let shows = format!("  The projector shows {}.", escape_control_chars(shows));
             draw_footer(buf, &[&shows, "  All keys go there. Ctrl-C quits the notes."], theme.warn)
         }
         None => draw_footer(buf, &KEYS, theme.dim),
     };
-    widgets::lines(buf, body, body_of(notes, now, usize::from(body.width), theme));
+    widgets::lines(buf, body, body_lines(notes, lab_age_us, usize::from(body.width), theme));
 }
 
-fn body_of(notes: &Notes, now: u64, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let mut lines = vec![prose::clipped(&notes.position(), theme.dim, width)];
-    lines.extend(notes.class.as_ref().map(|class| prose::clipped(&class.clock(now), theme.info, width)));
+fn body_lines(notes: &Notes, lab_age_us: u64, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+    let mut lines = vec![prose::clipped_line(&notes.describe_position(), theme.dim, width)];
+    lines.extend(
+        notes
+            .class
+            .as_ref()
+            .map(|class| prose::clipped_line(&class.describe_time_vs_plan(lab_age_us), theme.info, width)),
+    );
     // The list may be long: it comes last.
     let (audience, list) = notes.audience.split_at(notes.audience.len().min(2));
     lines.extend(audience.iter().flat_map(|line| prose::wrap(line, theme.info, width)));
     lines.push(Line::default());
     lines.extend(prose::wrap(&notes.now, theme.title, width));
-    lines.push(prose::clipped(&notes.state, theme.info, width));
+    lines.push(prose::clipped_line(&notes.state, theme.info, width));
     lines.push(Line::default());
     lines.extend(super::markdown::render(&notes.text, width, theme));
     lines.push(Line::default());

@@ -18,7 +18,7 @@ pub(super) struct Pane {
 
 impl Pane {
     /// The panels whose tabs fit; where not all do, the panel shown comes first.
-    fn tabs(&self) -> impl Iterator<Item = Panel> {
+    fn visible_tabs(&self) -> impl Iterator<Item = Panel> {
         let available = usize::from(self.area.width).saturating_sub(3);
         let full: usize = self.deck.iter().copied().map(tab_width).sum();
         let first = if full <= available { 0 } else { self.deck.iter().position(|p| *p == self.panel).unwrap_or(0) };
@@ -32,8 +32,8 @@ impl Pane {
     /// Draws the tabs on the lower frame.
     pub fn draw_tabs(&self, buf: &mut Buffer, view: &View) {
         let mut line = line![if view.focus == self.panel { "▸" } else { " " }];
-        for panel in self.tabs() {
-            let (title, theme) = (panel.short(), &view.theme);
+        for panel in self.visible_tabs() {
+            let (title, theme) = (panel.tab_label(), &view.theme);
             let tab = if panel == self.panel { span!(theme.title; "[{title}]") } else { span!(theme.dim; " {title} ") };
             line.extend([tab, Span::raw(" ")]);
         }
@@ -49,11 +49,11 @@ impl Pane {
             next += tab_width(*panel) as u16;
             y + 1 == self.area.bottom() && (left..next - 1).contains(&x)
         };
-        self.tabs().find(is_hit).unwrap_or(self.panel)
+        self.visible_tabs().find(is_hit).unwrap_or(self.panel)
     }
 }
 
 /// The name, its brackets, and a blank.
 fn tab_width(panel: Panel) -> usize {
-    panel.short().len() + 3
+    panel.tab_label().len() + 3
 }

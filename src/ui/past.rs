@@ -19,28 +19,29 @@ pub const SPEEDS: [f64; 9] = [0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0];
 pub const NORMAL_SPEED: usize = 2;
 
 /// Where a moment is in the whole, in thousandths.
-pub fn share(at: Stamp, end: Stamp) -> u16 {
+pub fn position_per_mille(at: Stamp, end: Stamp) -> u16 {
     let share = u128::from(at.0) * 1_000 / u128::from(end.0.max(1));
     u16::try_from(share).unwrap_or(1_000).min(1_000)
 }
 
-pub(super) fn clock(past: &Past, theme: &Theme) -> Line<'static> {
+pub(super) fn replay_clock_line(past: &Past, theme: &Theme) -> Line<'static> {
     let (glyph, word) = match (past.playing, past.live) {
         (true, _) => ("▶", "replay"),
         (false, true) => ("◀", "the past"),
         (false, false) => ("■", "replay"),
     };
     let speed = if past.speed == NORMAL_SPEED { String::new() } else { format!(" ×{}", SPEEDS[past.speed]) };
-    span!(theme.badge_warn; " {glyph} {word} {} of {}{speed} ", past.at.clock(), past.end.clock()).into()
+    span!(theme.badge_warn; " {glyph} {word} {} of {}{speed} ", past.at.format_elapsed(), past.end.format_elapsed())
+        .into()
 }
 
 /// A line over the hints: the whole time, the moment shown, the marks, and the text of the last one.
-pub(super) fn timeline(buf: &mut Buffer, area: Rect, past: &Past, theme: &Theme) {
+pub(super) fn draw_time_bar(buf: &mut Buffer, area: Rect, past: &Past, theme: &Theme) {
     let width = usize::from(area.width);
     let last = prose::clip(&past.last, width * 2 / 5);
     let available = width.saturating_sub(prose::width(&last) + 4);
     let column = |share: u16| usize::from(share) * available.saturating_sub(1) / 1_000;
-    let here = column(share(past.at, past.end));
+    let here = column(position_per_mille(past.at, past.end));
     let mut cells: Vec<&str> = (0..available).map(|at| if at < here { "━" } else { "─" }).collect();
     for mark in past.marks.iter().map(|mark| column(*mark)).filter(|mark| *mark < available) {
         cells[mark] = if mark < here { "╋" } else { "┼" };
@@ -54,11 +55,11 @@ pub(super) fn timeline(buf: &mut Buffer, area: Rect, past: &Past, theme: &Theme)
     );
 }
 
-pub(super) fn hints(buf: &mut Buffer, area: Rect, past: &Past, theme: &Theme) {
+pub(super) fn draw_key_hints(buf: &mut Buffer, area: Rect, past: &Past, theme: &Theme) {
     let all = PAST.iter().map(|row| match row.seek {
-        Seek::Play if past.playing => widgets::hint(row.keys[0], "pause", theme),
-        Seek::Leave if !past.live => widgets::hint(row.keys[0], "leave", theme),
-        _ => widgets::hint(row.keys[0], row.label, theme),
+        Seek::Play if past.playing => widgets::key_hint(row.keys[0], "pause", theme),
+        Seek::Leave if !past.live => widgets::key_hint(row.keys[0], "leave", theme),
+        _ => widgets::key_hint(row.keys[0], row.label, theme),
     });
     widgets::line(buf, area, widgets::hint_line(all, usize::from(area.width)));
 }
@@ -74,54 +75,58 @@ pub(super) struct SeekBinding {
     seek: Seek,
 }
 
-const fn row(keys: &'static [Key], label: &'static str, help: &'static str, seek: Seek) -> SeekBinding {
+const fn seek_binding(keys: &'static [Key], label: &'static str, help: &'static str, seek: Seek) -> SeekBinding {
     SeekBinding { keys, label, help, seek }
 }
 
 /// All rows, in the order of the hint line.
 pub(super) const PAST: &[SeekBinding] = &[
-    row(&[C('t'), Key::Esc], "back to now", "back to now; closes a recording (`q` too)", Seek::Leave),
-    row(&[C(' ')], "play", "play or pause", Seek::Play),
-    row(&[Key::Left], "5 s back", "five seconds back", Seek::By(-5)),
-    row(&[Key::Right], "fwd", "five seconds forward", Seek::By(5)),
-    row(
+    seek_binding(&[C('t'), Key::Esc], "back to now", "back to now; closes a recording (`q` too)", Seek::Leave),
+    seek_binding(&[C(' ')], "play", "play or pause", Seek::Play),
+    seek_binding(&[Key::Left], "5 s back", "five seconds back", Seek::By(-5)),
+    seek_binding(&[Key::Right], "fwd", "five seconds forward", Seek::By(5)),
+    seek_binding(
         &[C('[')],
         "prev action",
         "to the previous action: a command from the user or a lesson",
         Seek::Mark { forward: false },
     ),
-    row(&[C(']')], "next action", "to the next action", Seek::Mark { forward: true }),
-    row(&[C('.')], "next event", "to the next event", Seek::Step),
-    row(&[C('>')], "faster", "faster, up to 64 times", Seek::Pace { faster: true }),
-    row(&[C('<')], "slower", "slower, down to a quarter", Seek::Pace { faster: false }),
-    row(&[Key::Home], "start", "the beginning", Seek::Home),
-    row(&[Key::End], "end", "the end", Seek::End),
-    row(&[Key::PageUp], "minute back", "a minute back", Seek::By(-60)),
-    row(&[Key::PageDown], "minute fwd", "a minute forward", Seek::By(60)),
+    seek_binding(&[C(']')], "next action", "to the next action", Seek::Mark { forward: true }),
+    seek_binding(&[C('.')], "next event", "to the next event", Seek::Step),
+    seek_binding(&[C('>')], "faster", "faster, up to 64 times", Seek::Pace { faster: true }),
+    seek_binding(&[C('<')], "slower", "slower, down to a quarter", Seek::Pace { faster: false }),
+    seek_binding(&[Key::Home], "start", "the beginning", Seek::Home),
+    seek_binding(&[Key::End], "end", "the end", Seek::End),
+    seek_binding(&[Key::PageUp], "minute back", "a minute back", Seek::By(-60)),
+    seek_binding(&[Key::PageDown], "minute fwd", "a minute forward", Seek::By(60)),
 ];
 
 /// These open windows whose purpose is to run commands, which is impossible in the past.
 const ACTION_WINDOW_KEYS: [Key; 3] = [C('F'), C('i'), C(':')];
 
 /// The keys of a row of the main table that work in the past as usual; none if the row runs a command.
-pub(super) fn usable_keys(row: &KeyBinding, live: bool) -> Vec<Key> {
-    let is_read_only = match row.handler {
+pub(super) fn usable_keys(binding: &KeyBinding, lab_is_running: bool) -> Vec<Key> {
+    let is_read_only = match binding.handler {
         KeyHandler::Navigate(_) => true,
-        KeyHandler::Send(_) => matches!(row.group, KeyCategory::Navigation | KeyCategory::Lab),
+        KeyHandler::Send(_) => matches!(binding.group, KeyCategory::Navigation | KeyCategory::Lab),
         KeyHandler::Open(_) => {
-            matches!(row.group, KeyCategory::Node | KeyCategory::Lesson | KeyCategory::Navigation | KeyCategory::Lab)
+            matches!(
+                binding.group,
+                KeyCategory::Node | KeyCategory::Lesson | KeyCategory::Navigation | KeyCategory::Lab
+            )
         }
         KeyHandler::Action(_) => false,
     };
-    row.keys
+    binding
+        .keys
         .iter()
         .copied()
-        .filter(|key| is_read_only && !ACTION_WINDOW_KEYS.contains(key) && seek_for(*key, live).is_none())
+        .filter(|key| is_read_only && !ACTION_WINDOW_KEYS.contains(key) && seek_for_key(*key, lab_is_running).is_none())
         .collect()
 }
 
 /// The table for docs/recordings.md.
-pub fn markdown_table() -> String {
+pub fn seek_keys_markdown() -> String {
     let row = |row: &SeekBinding| {
         let keys: Vec<String> = row.keys.iter().map(|key| format!("`{key}`")).collect();
         format!("| {} | {} |\n", keys.join(" "), row.help)
@@ -129,9 +134,9 @@ pub fn markdown_table() -> String {
     "| key | what it does |\n|---|---|\n".to_owned() + &PAST.iter().map(row).collect::<String>()
 }
 
-pub(super) fn seek_for(key: Key, live: bool) -> Option<Seek> {
+pub(super) fn seek_for_key(key: Key, lab_is_running: bool) -> Option<Seek> {
     match key {
-        C('q') | Key::Ctrl('c') if !live => Some(Seek::Leave),
+        C('q') | Key::Ctrl('c') if !lab_is_running => Some(Seek::Leave),
         _ => PAST.iter().find(|row| row.keys.contains(&key)).map(|row| row.seek),
     }
 }

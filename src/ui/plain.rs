@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Style};
 
-use crate::model::basics::text::is_unsafe_char;
+use crate::model::basics::text::is_terminal_control_char;
 use crate::ui::theme::Glyphs;
 
 const ASCII: &[(&str, &str)] = &[
@@ -91,16 +91,18 @@ pub(super) fn glyphs(buf: &mut Buffer, glyphs: Glyphs) {
 }
 
 /// Removes what turns the reading direction or moves the cursor, from any source. Clipping misses it: it has no width of its own.
-pub(super) fn sanitize(buf: &mut Buffer) {
-    for cell in
-        buf.content.iter_mut().filter(|cell| cell.symbol().len() > 1 && cell.symbol().chars().any(is_unsafe_char))
+pub(super) fn strip_control_chars(buf: &mut Buffer) {
+    for cell in buf
+        .content
+        .iter_mut()
+        .filter(|cell| cell.symbol().len() > 1 && cell.symbol().chars().any(is_terminal_control_char))
     {
-        let rest: String = cell.symbol().chars().filter(|c| !is_unsafe_char(*c)).collect();
+        let rest: String = cell.symbol().chars().filter(|c| !is_terminal_control_char(*c)).collect();
         cell.set_symbol(if rest.is_empty() { "\u{fffd}" } else { &rest });
     }
 }
 
-pub(super) fn without_colour(buf: &mut Buffer) {
+pub(super) fn remove_colours(buf: &mut Buffer) {
     for cell in &mut buf.content {
         cell.fg = Color::Reset;
         cell.bg = Color::Reset;
@@ -108,6 +110,6 @@ pub(super) fn without_colour(buf: &mut Buffer) {
     }
 }
 
-pub(super) fn greyed(buf: &mut Buffer, area: Rect, colour: Color) {
+pub(super) fn grey_out(buf: &mut Buffer, area: Rect, colour: Color) {
     buf.set_style(area, Style::new().fg(colour).not_bold().dim());
 }

@@ -15,31 +15,31 @@ pub(super) fn width_of(spans: &[Span<'_>]) -> usize {
 }
 
 /// The text, or its beginning and `…` where it is too wide.
-pub(crate) fn clip(text: &str, max: usize) -> String {
-    if text.width() <= max {
+pub(crate) fn clip(text: &str, max_width: usize) -> String {
+    if text.width() <= max_width {
         return text.to_owned();
     }
-    if max == 0 {
+    if max_width == 0 {
         return String::new();
     }
-    [fitting_prefix(text, max - 1).trim_end(), "…"].concat()
+    [fitting_prefix(text, max_width - 1).trim_end(), "…"].concat()
 }
 
 /// A line of one style, clipped.
-pub(super) fn clipped(text: &str, style: Style, max: usize) -> Line<'static> {
-    Line::styled(clip(text, max), style)
+pub(super) fn clipped_line(text: &str, style: Style, max_width: usize) -> Line<'static> {
+    Line::styled(clip(text, max_width), style)
 }
 
 /// The first of these texts that is not too wide.
-pub(super) fn first_fitting<T: AsRef<str>>(texts: impl IntoIterator<Item = T>, max: usize) -> Option<T> {
-    texts.into_iter().find(|text| width(text.as_ref()) <= max)
+pub(super) fn first_fitting<T: AsRef<str>>(texts: impl IntoIterator<Item = T>, max_width: usize) -> Option<T> {
+    texts.into_iter().find(|text| width(text.as_ref()) <= max_width)
 }
 
 /// Keeps the first `most` lines, which must be one at least; the last one says if others are left out.
-pub(super) fn keep_lines(lines: &mut Vec<Line<'static>>, most: usize, width: usize) {
-    if lines.len() > most {
-        lines.truncate(most);
-        end_in_ellipsis(&mut lines[most - 1], width);
+pub(super) fn truncate_lines(lines: &mut Vec<Line<'static>>, max_lines: usize, width: usize) {
+    if lines.len() > max_lines {
+        lines.truncate(max_lines);
+        end_in_ellipsis(&mut lines[max_lines - 1], width);
     }
 }
 
@@ -53,54 +53,54 @@ pub(crate) fn end_in_ellipsis(line: &mut Line<'static>, width: usize) {
 }
 
 /// As much of the beginning as fits. Measured as a whole: some characters change the width of the one before.
-fn fitting_prefix(text: &str, max: usize) -> &str {
+fn fitting_prefix(text: &str, max_width: usize) -> &str {
     let ends = text.char_indices().map(|(i, c)| i + c.len_utf8());
-    let end = ends.take_while(|end| text[..*end].width() <= max).last();
+    let end = ends.take_while(|end| text[..*end].width() <= max_width).last();
     &text[..end.unwrap_or(0)]
 }
 
 /// As much of the end as fits: a prompt's cursor is there.
-pub(crate) fn tail(text: &str, max: usize) -> &str {
+pub(crate) fn fitting_suffix(text: &str, max_width: usize) -> &str {
     let starts = text.char_indices().rev().map(|(i, _)| i);
-    let start = starts.take_while(|start| text[*start..].width() <= max).last();
+    let start = starts.take_while(|start| text[*start..].width() <= max_width).last();
     &text[start.unwrap_or(text.len())..]
 }
 
 /// Wraps text of one style.
-pub(crate) fn wrap(text: &str, style: Style, max: usize) -> Vec<Line<'static>> {
-    wrap_spans(&[Span::styled(text, style)], max, 0)
+pub(crate) fn wrap(text: &str, style: Style, max_width: usize) -> Vec<Line<'static>> {
+    wrap_spans(&[Span::styled(text, style)], max_width, 0)
 }
 
 /// Wraps text that has no style.
-pub(super) fn wrap_plain(text: &str, max: usize) -> Vec<String> {
-    wrap(text, Style::new(), max).iter().map(ToString::to_string).collect()
+pub(super) fn wrap_plain(text: &str, max_width: usize) -> Vec<String> {
+    wrap(text, Style::new(), max_width).iter().map(ToString::to_string).collect()
 }
 
 /// The words of a text, with one blank between them.
-pub(super) fn in_one_line(text: &str) -> String {
+pub(super) fn collapse_whitespace(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 /// Wraps at blanks, so that a word of several styles stays together, and indents the wrapped lines. Line feeds break, too.
-pub(crate) fn wrap_spans(spans: &[Span<'_>], max: usize, indent: usize) -> Vec<Line<'static>> {
-    let max = max.max(1);
+pub(crate) fn wrap_spans(spans: &[Span<'_>], max_width: usize, indent: usize) -> Vec<Line<'static>> {
+    let max = max_width.max(1);
     let mut out = Wrapper { max, indent: indent.min(max / 2), lines: Vec::new(), line: Vec::new(), used: 0 };
     let mut word: Vec<(&str, Style)> = Vec::new();
     for span in spans {
         for (i, piece) in span.content.split('\n').enumerate() {
             if i > 0 {
-                out.word(&std::mem::take(&mut word));
+                out.push_word(&std::mem::take(&mut word));
                 out.line_break(0);
             }
             for part in piece.split_inclusive(' ') {
                 word.push((part, span.style));
                 if part.ends_with(' ') {
-                    out.word(&std::mem::take(&mut word));
+                    out.push_word(&std::mem::take(&mut word));
                 }
             }
         }
     }
-    out.word(&word);
+    out.push_word(&word);
     out.line_break(0);
     out.lines
 }
@@ -115,21 +115,21 @@ struct Wrapper {
 
 impl Wrapper {
     /// Only the last piece of a word may end in a blank.
-    fn word(&mut self, pieces: &[(&str, Style)]) {
+    fn push_word(&mut self, pieces: &[(&str, Style)]) {
         let bare: usize = pieces.iter().map(|(text, _)| text.trim_end_matches(' ').width()).sum();
         if self.used > self.indent && self.used + bare > self.max {
             self.line_break(self.indent);
         }
         for (text, style) in pieces {
-            self.piece(text, *style);
+            self.push_word_piece(text, *style);
         }
     }
 
-    fn piece(&mut self, text: &str, style: Style) {
+    fn push_word_piece(&mut self, text: &str, style: Style) {
         let available = self.max.saturating_sub(self.used);
         let bare = text.trim_end_matches(' ');
         if bare.width() <= available {
-            self.put(if text.width() <= available { text } else { bare }, style);
+            self.append_to_line(if text.width() <= available { text } else { bare }, style);
             return;
         }
         let mut rest = bare;
@@ -142,15 +142,15 @@ impl Wrapper {
                 self.line_break(self.indent);
                 continue;
             }
-            self.put(piece, style);
+            self.append_to_line(piece, style);
             rest = &rest[piece.len()..];
         }
         if text.len() > bare.len() && self.used < self.max {
-            self.put(" ", style);
+            self.append_to_line(" ", style);
         }
     }
 
-    fn put(&mut self, text: &str, style: Style) {
+    fn append_to_line(&mut self, text: &str, style: Style) {
         self.used += text.width();
         match self.line.last_mut() {
             Some(last) if last.style == style => last.content.to_mut().push_str(text),
@@ -188,7 +188,7 @@ mod tests {
         ];
         assert_eq!(plain(&wrap_spans(&glued, 8, 0)), ["it is ", "so, and"]);
         assert_eq!(plain(&wrap("a\nb", Style::new(), 3)), ["a", "b"]);
-        assert_eq!((clip("日本語", 5), tail("日本語", 5)), ("日本…".to_owned(), "本語"));
+        assert_eq!((clip("日本語", 5), fitting_suffix("日本語", 5)), ("日本…".to_owned(), "本語"));
     }
 
     proptest! {

@@ -21,15 +21,16 @@ pub(super) fn title(model: Model) -> String {
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let Some(plan) = &model.readers.plan else {
-        return widgets::placeholder(buf, inner, "No readers. `readers 4 from standbys` starts four.", theme);
+        return widgets::draw_placeholder(buf, inner, "No readers. `readers 4 from standbys` starts four.", theme);
     };
-    let inner = widgets::inset(inner, 1);
+    let inner = widgets::inset_horizontally(inner, 1);
     let width = usize::from(inner.width);
     let from = model.readers.targets.nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
     let from = if from.is_empty() { "(no server answers)".to_owned() } else { format!("from {from}") };
-    let latency = model.readers.pulse.p50_us.map_or(String::new(), |us| format!(" · p50 {}", metrics::micros(us)));
+    let latency =
+        model.readers.pulse.p50_us.map_or(String::new(), |us| format!(" · p50 {}", metrics::format_micros(us)));
     let head = [
-        Span::styled(metrics::per_second(model.readers.per_second()), theme.strong),
+        Span::styled(metrics::format_rate(model.readers.reads_per_second()), theme.strong),
         span!(theme.dim; " {from} ({}){latency}", plan.route),
     ];
     let mut top = prose::wrap_spans(&head, width, 0);
@@ -37,10 +38,10 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
         let is_of = |node: &&Node| why.starts_with(&format!("{}: ", node.name)) && model.is_starting(node);
         let starting = model.nodes.iter().find(is_of).map(|node| format!("{} is starting", node.name));
         let text = format!("▲ {}", starting.as_ref().unwrap_or(why));
-        top.push(prose::clipped(&text, theme.warn, width));
+        top.push(prose::clipped_line(&text, theme.warn, width));
     }
     let rest = widgets::lines(buf, inner, top);
-    let rest = table(buf, rest, model, view);
+    let rest = draw_server_table(buf, rest, model, view);
     widgets::line(buf, rest, stale_reads_chart(&model.readers, model.shared.now.0, width, theme));
 }
 
@@ -49,37 +50,37 @@ const WIDTHS: [u16; 7] = [5, 7, 5, 5, 7, 5, 12];
 const HEADS: [&str; 7] = ["", "reads", "stale", "lacks", "oldest", "back", "99% see it"];
 
 /// A row for each server below the heads of the columns; returns the area below them.
-fn table(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Rect {
+fn draw_server_table(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Rect {
     let (theme, nodes) = (&view.theme, &model.readers.nodes);
     let widths = if area.width >= 52 { &WIDTHS } else { &WIDTHS[..6] };
-    widgets::row(buf, area, &widgets::cells(widths, 1, HEADS.map(|head| Span::styled(head, theme.dim))));
-    let body = widgets::below(area, 1);
-    let first = view.scrolled(Panel::Reads).min(nodes.len().saturating_sub(body.height.into()));
+    widgets::draw_row(buf, area, &widgets::table_row_cells(widths, 1, HEADS.map(|head| Span::styled(head, theme.dim))));
+    let body = widgets::skip_top_rows(area, 1);
+    let first = view.scroll_offset(Panel::Reads).min(nodes.len().saturating_sub(body.height.into()));
     for ((name, tally), row) in nodes.iter().skip(first).zip(body.rows()) {
-        widgets::row(buf, row, &widgets::cells(widths, 1, row_of(name, tally, theme)));
+        widgets::draw_row(buf, row, &widgets::table_row_cells(widths, 1, server_row_spans(name, tally, theme)));
     }
-    widgets::below(body, nodes.len() as u16)
+    widgets::skip_top_rows(body, nodes.len() as u16)
 }
 
-fn row_of<'a>(name: &'a NodeName, tally: &ReadStats, theme: &Theme) -> [Span<'a>; 7] {
+fn server_row_spans<'a>(name: &'a NodeName, tally: &ReadStats, theme: &Theme) -> [Span<'a>; 7] {
     let dash = || "–".to_owned();
     let is = |some: bool, style: Style| if some { style } else { theme.dim };
     let stale = is(tally.stale > 0, theme.warn);
     let if_stale = |text: String| if tally.stale > 0 { text } else { dash() };
-    let shown = |us| if us == 0 { "at once".to_owned() } else { format!("in ≤{}", metrics::micros(us)) };
+    let shown = |us| if us == 0 { "at once".to_owned() } else { format!("in ≤{}", metrics::format_micros(us)) };
     [
         Span::styled(name.as_str(), theme.strong),
-        Span::raw(metrics::count(tally.reads)),
-        Span::styled(tally.stale_percent().map_or_else(dash, percent), stale),
-        Span::styled(if_stale(metrics::count(tally.most)), stale),
-        Span::styled(if_stale(metrics::micros(tally.oldest_us)), stale),
-        Span::styled(metrics::count(tally.back), is(tally.back > 0, theme.bad)),
-        Span::raw(tally.visible_after(99).map_or_else(dash, shown)),
+        Span::raw(metrics::format_count(tally.reads)),
+        Span::styled(tally.stale_percent().map_or_else(dash, format_percent), stale),
+        Span::styled(if_stale(metrics::format_count(tally.most)), stale),
+        Span::styled(if_stale(metrics::format_micros(tally.oldest_us)), stale),
+        Span::styled(metrics::format_count(tally.back), is(tally.back > 0, theme.bad)),
+        Span::raw(tally.visibility_delay_us(99).map_or_else(dash, shown)),
     ]
 }
 
 /// "0.4%"; 0% and 100% only where that is exact.
-fn percent(share: f64) -> String {
+fn format_percent(share: f64) -> String {
     match share {
         0.0 => "0%".to_owned(),
         ..0.1 => "<0.1%".to_owned(),

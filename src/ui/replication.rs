@@ -31,32 +31,41 @@ const STAGES: [&str; 4] = ["sent", "write", "flush", "replay"];
 pub(super) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
     let theme = &view.theme;
     let standbys = model.replication_status();
-    let inner = widgets::panel(buf, pane.area, title(model, &standbys), view.focus == Panel::Replication, theme);
+    let inner =
+        widgets::draw_panel_frame(buf, pane.area, title(model, &standbys), view.focus == Panel::Replication, theme);
     // Below the standbys, the subscriptions between groups.
     let standby_lines = if standbys.is_empty() { 0 } else { 1 + 2 * standbys.len() as u16 };
-    let table = subscriptions::lines(model).min(inner.height.saturating_sub(standby_lines));
-    let (inner, at) = (widgets::top(inner, standby_lines), widgets::top(widgets::below(inner, standby_lines), table));
+    let table = subscriptions::table_height(model).min(inner.height.saturating_sub(standby_lines));
+    let (inner, at) = (
+        widgets::top_rows(inner, standby_lines),
+        widgets::top_rows(widgets::skip_top_rows(inner, standby_lines), table),
+    );
     if table > 1 {
-        subscriptions::table(buf, at, model, theme);
+        subscriptions::draw_table(buf, at, model, theme);
     }
     if standbys.is_empty() {
         if table <= 1 {
-            widgets::placeholder(buf, inner, "No standby follows anything. Press a to add one.", theme);
+            widgets::draw_placeholder(buf, inner, "No standby follows anything. Press a to add one.", theme);
         }
         return;
     }
     let columns = StandbyColumns::of(inner.width, &standbys, model);
-    columns.head(buf, inner, theme);
-    let body = widgets::below(inner, 1);
+    columns.draw_header(buf, inner, theme);
+    let body = widgets::skip_top_rows(inner, 1);
     let deep = standbys.len() * 2 <= usize::from(body.height);
     let whole = view.zoom && body.height >= ZOOMED_LINES;
     let each = if whole { usize::from(ZOOMED_LINES) } else { 1 + usize::from(deep) };
-    let mentions = Mentions::of(model);
-    let is_mentioned = |standby: &StandbyStatus| mentions.has(standby.name.as_str());
+    let mentions = Mentions::in_current_lesson(model);
+    let is_mentioned = |standby: &StandbyStatus| mentions.contains(standby.name.as_str());
     let span = bar_range_bytes(&standbys);
-    for (standby, row) in
-        rows::fit(buf, body, &standbys, (each, view.scrolled(Panel::Replication)), is_mentioned, theme)
-    {
+    for (standby, row) in rows::lay_out_visible_items(
+        buf,
+        body,
+        &standbys,
+        (each, view.scroll_offset(Panel::Replication)),
+        is_mentioned,
+        theme,
+    ) {
         columns.standby(buf, row, standby, span, model, theme);
         let under = |indent, margin| Rect::new(row.x + indent, row.y + 1, row.width.saturating_sub(margin), 1);
         if whole {
@@ -67,7 +76,7 @@ pub(super) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
             );
         } else if deep && columns.bar == 0 {
             let at = under(2, 4);
-            widgets::line(buf, at, bar_line(standby, at.width, span, theme));
+            widgets::line(buf, at, lag_bar_line(standby, at.width, span, theme));
         } else if deep {
             let at = under(2, 2);
             let line = warning_line(model, &standby.name, at.width, theme);
@@ -77,16 +86,16 @@ pub(super) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
     // On the frame, so that it is there however many standbys there are.
     let (area, has_bars) = (pane.area, columns.bar > 0 || deep);
     match area.width {
-        80.. => widgets::corner(buf, area, legend(theme, &[0, 1, 2, 3, 4])),
+        80.. => widgets::draw_top_corner_note(buf, area, lag_bar_legend(theme, &[0, 1, 2, 3, 4])),
         _ if !has_bars => {}
-        _ if !pane.deck.is_empty() => widgets::corner(buf, area, legend(theme, &[0, 3])),
-        52.. => widgets::corner_below(buf, area, legend(theme, &[0, 1, 2, 3, 4])),
-        _ => widgets::corner_below(buf, area, legend(theme, &[0, 1, 2, 3])),
+        _ if !pane.deck.is_empty() => widgets::draw_top_corner_note(buf, area, lag_bar_legend(theme, &[0, 3])),
+        52.. => widgets::draw_bottom_corner_note(buf, area, lag_bar_legend(theme, &[0, 1, 2, 3, 4])),
+        _ => widgets::draw_bottom_corner_note(buf, area, lag_bar_legend(theme, &[0, 1, 2, 3])),
     }
     if area.width < 80 && standbys.len() * each < usize::from(body.height) {
-        let countdowns = detection::line(&model.countdowns(), usize::from(body.width));
+        let countdowns = detection::countdowns_line(&model.link_timeout_countdowns(), usize::from(body.width));
         let silent = (!countdowns.is_empty()).then(|| Line::styled(countdowns, theme.warn));
-        let danger = || model.slots().iter().filter(|s| s.fresh).find_map(|s| slot_line(s, body.width, theme));
+        let danger = || model.slots().iter().filter(|s| s.fresh).find_map(|s| slot_warning_line(s, body.width, theme));
         widgets::lines(buf, widgets::last_row(body), silent.or_else(danger));
     }
 }
@@ -96,35 +105,35 @@ fn warning_line(model: Model, standby: &NodeName, width: u16, theme: &Theme) -> 
     let node = model.node(standby)?;
     let both: Vec<_> = model.sender_countdown(node).into_iter().chain(model.receiver_countdown(node)).collect();
     if !both.is_empty() {
-        return Some(Line::styled(detection::line(&both, usize::from(width)), theme.warn));
+        return Some(Line::styled(detection::countdowns_line(&both, usize::from(width)), theme.warn));
     }
     // What a silent upstream reported last may be stale.
-    let upstream = model.node(node.upstream.as_ref()?).filter(|up| up.answers())?;
+    let upstream = model.node(node.upstream.as_ref()?).filter(|up| up.is_responding())?;
     if model.counted_foreign_senders(upstream).iter().any(|row| row.name.eq_ignore_ascii_case(standby.as_str())) {
         let text = format!("another connection is also named {standby}: either one may confirm a commit");
-        return Some(prose::clipped(&text, theme.warn, usize::from(width)));
+        return Some(prose::clipped_line(&text, theme.warn, usize::from(width)));
     }
-    slot_line(&model.slot_of(node)?, width, theme)
+    slot_warning_line(&model.slot_of(node)?, width, theme)
 }
 
-fn slot_line(slot: &Slot, width: u16, theme: &Theme) -> Option<Line<'static>> {
+fn slot_warning_line(slot: &Slot, width: u16, theme: &Theme) -> Option<Line<'static>> {
     let (name, status) = (&slot.row.name, slot.row.wal_status?);
-    let text = match (status, slot.kept(), slot.limit) {
+    let text = match (status, slot.retained_wal_bytes(), slot.limit) {
         (WalStatus::Lost, ..) => format!("slot {name} is lost: {name} must be rebuilt"),
         (WalStatus::Unreserved, Some(kept), Some(limit)) => {
-            format!("slot {name} unreserved: keeps {} of {}", metrics::bytes(kept), metrics::bytes(limit))
+            format!("slot {name} unreserved: keeps {} of {}", metrics::format_bytes(kept), metrics::format_bytes(limit))
         }
         _ => return None,
     };
     let style = if status == WalStatus::Lost { theme.bad } else { theme.warn };
-    Some(prose::clipped(&text, style, usize::from(width)))
+    Some(prose::clipped_line(&text, style, usize::from(width)))
 }
 
 /// The upstreams: first the server that the clients write to, if it has standbys. The rows of the others' standbys name them again.
 fn title(model: Model, standbys: &[StandbyStatus]) -> String {
     let upstreams = || standbys.iter().filter_map(|r| r.upstream.as_ref());
     let mut from: Vec<&str> = Vec::new();
-    for upstream in model.serving().into_iter().filter(|n| upstreams().any(|u| u == *n)).chain(upstreams()) {
+    for upstream in model.write_target_name().into_iter().filter(|n| upstreams().any(|u| u == *n)).chain(upstreams()) {
         if !from.contains(&upstream.as_str()) {
             from.push(upstream.as_str());
         }
@@ -133,19 +142,19 @@ fn title(model: Model, standbys: &[StandbyStatus]) -> String {
 }
 
 /// The standby's name; with its upstream, which all values compare it with, where that isn't the server that the clients write to.
-fn row_name(standby: &StandbyStatus, model: Model) -> String {
+fn standby_row_label(standby: &StandbyStatus, model: Model) -> String {
     match &standby.upstream {
-        Some(up) if model.serving() != Some(up) => format!("{}←{up}", standby.name),
+        Some(up) if model.write_target_name() != Some(up) => format!("{}←{up}", standby.name),
         _ => standby.name.to_string(),
     }
 }
 
-fn legend(theme: &Theme, pieces: &[usize]) -> Line<'static> {
+fn lag_bar_legend(theme: &Theme, stage_indices: &[usize]) -> Line<'static> {
     let piece = |n: &usize| {
         let (glyph, word) = PIECES[*n];
         [Span::raw(" "), Span::styled(glyph, theme.steps[*n]), span!(theme.dim; " {word}")]
     };
-    pieces.iter().flat_map(piece).skip(1).collect()
+    stage_indices.iter().flat_map(piece).skip(1).collect()
 }
 
 /// Bytes that the bar's last three quarters stand for.
@@ -166,7 +175,8 @@ struct StandbyColumns {
 
 impl StandbyColumns {
     fn of(width: u16, standbys: &[StandbyStatus], model: Model) -> Self {
-        let longest = standbys.iter().map(|r| prose::width(&row_name(r, model)) + 2).max().unwrap_or(9).min(14) as u16;
+        let longest =
+            standbys.iter().map(|r| prose::width(&standby_row_label(r, model)) + 2).max().unwrap_or(9).min(14) as u16;
         let mut c = Self { name: longest.max(8), state: 17, sync: 9, bar: 0, behind: 8, lag: 0 };
         if width < c.used_width() {
             c.name = (c.name + width).saturating_sub(c.used_width()).min(longest).max(6);
@@ -194,48 +204,61 @@ impl StandbyColumns {
         self.widths().iter().map(|w| w + u16::from(*w > 0)).sum::<u16>() - 1
     }
 
-    fn head(&self, buf: &mut Buffer, area: Rect, theme: &Theme) {
+    fn draw_header(&self, buf: &mut Buffer, area: Rect, theme: &Theme) {
         let name = if self.name < 7 { "node" } else { "standby" };
         let heads = [name, "state", "sync", "sent ▸ write ▸ flush ▸ replay", "behind", "time"];
-        widgets::row(buf, area, &widgets::cells(&self.widths(), 4, heads.map(|head| Span::styled(head, theme.dim))));
+        widgets::draw_row(
+            buf,
+            area,
+            &widgets::table_row_cells(&self.widths(), 4, heads.map(|head| Span::styled(head, theme.dim))),
+        );
     }
 
-    fn standby(&self, buf: &mut Buffer, row: Rect, standby: &StandbyStatus, span: u64, model: Model, theme: &Theme) {
+    fn standby(
+        &self,
+        buf: &mut Buffer,
+        row: Rect,
+        standby: &StandbyStatus,
+        bar_span_bytes: u64,
+        model: Model,
+        theme: &Theme,
+    ) {
         let value = value_style(standby, theme);
-        let badge = model.node(&standby.name).map(|node| node_badge::of(model, node, theme));
+        let badge = model.node(&standby.name).map(|node| node_badge::badge_for_node(model, node, theme));
         let (glyph, style) = badge.map_or(("?", value), |face| (face.glyph, face.style));
-        let lag = if standby.idle { "idle".to_owned() } else { standby.lag_us.map_or_else(|| "?".to_owned(), lag) };
+        let lag =
+            if standby.idle { "idle".to_owned() } else { standby.lag_us.map_or_else(|| "?".to_owned(), format_lag) };
         let texts = [
-            span!(style; "{glyph} {}", row_name(standby, model)),
-            state(standby, self.state, theme),
-            sync(standby, theme),
+            span!(style; "{glyph} {}", standby_row_label(standby, model)),
+            link_state_span(standby, self.state, theme),
+            sync_state_span(standby, theme),
             Span::raw(""),
-            Span::styled(standby.behind.map_or_else(|| "?".to_owned(), metrics::bytes), value),
+            Span::styled(standby.behind.map_or_else(|| "?".to_owned(), metrics::format_bytes), value),
             Span::styled(lag, value),
         ];
-        widgets::row(buf, row, &widgets::cells(&self.widths(), 4, texts));
+        widgets::draw_row(buf, row, &widgets::table_row_cells(&self.widths(), 4, texts));
         if self.bar > 0 {
             let at = Rect { x: row.x + self.name + self.state + self.sync + 3, width: self.bar, ..row };
-            widgets::line(buf, at, bar_line(standby, self.bar, span, theme));
+            widgets::line(buf, at, lag_bar_line(standby, self.bar, bar_span_bytes, theme));
         }
     }
 }
 
-fn is_fresh(standby: &StandbyStatus) -> bool {
+fn is_connected(standby: &StandbyStatus) -> bool {
     matches!(standby.link, LinkStatus::Connected(_))
 }
 
 /// Stale values are dimmed.
 fn value_style(standby: &StandbyStatus, theme: &Theme) -> Style {
-    if is_fresh(standby) { Style::new() } else { theme.dim }
+    if is_connected(standby) { Style::new() } else { theme.dim }
 }
 
-fn state(standby: &StandbyStatus, width: u16, theme: &Theme) -> Span<'static> {
+fn link_state_span(standby: &StandbyStatus, width: u16, theme: &Theme) -> Span<'static> {
     match &standby.link {
         LinkStatus::Connected(Stream::Streaming) => Span::styled("streaming", theme.good),
         LinkStatus::Connected(state) => Span::styled(state.word(), theme.info),
         LinkStatus::LastKnown { ms, .. } => {
-            let heard = format!("heard {} ago", metrics::elapsed(*ms));
+            let heard = format!("heard {} ago", metrics::format_elapsed(*ms));
             Span::styled(prose::first_fitting([format!("last {heard}")], width.into()).unwrap_or(heard), theme.warn)
         }
         LinkStatus::Disconnected => Span::styled("disconnected", theme.bad),
@@ -244,38 +267,40 @@ fn state(standby: &StandbyStatus, width: u16, theme: &Theme) -> Span<'static> {
     }
 }
 
-fn sync(standby: &StandbyStatus, theme: &Theme) -> Span<'static> {
+fn sync_state_span(standby: &StandbyStatus, theme: &Theme) -> Span<'static> {
     match standby.sync_state {
         None => Span::styled("–", theme.dim),
-        Some(part @ (SyncState::Sync | SyncState::Quorum)) if is_fresh(standby) => {
+        Some(part @ (SyncState::Sync | SyncState::Quorum)) if is_connected(standby) => {
             Span::styled(part.word(), theme.strong)
         }
         Some(part) => Span::styled(part.word(), value_style(standby, theme)),
     }
 }
 
-fn lag(us: i64) -> String {
-    metrics::micros(us.max(0).unsigned_abs())
+fn format_lag(us: i64) -> String {
+    metrics::format_micros(us.max(0).unsigned_abs())
 }
 
-fn bar_line(standby: &StandbyStatus, width: u16, span: u64, theme: &Theme) -> Line<'static> {
+fn lag_bar_line(standby: &StandbyStatus, width: u16, bar_span_bytes: u64, theme: &Theme) -> Line<'static> {
     let Some(wal) = standby.wal.filter(|_| standby.stages.iter().any(Option::is_some)) else {
         let why = match standby.link {
             LinkStatus::Forked => "another history: not comparable",
             LinkStatus::Unseen => "no data",
             _ => "nothing to compare with",
         };
-        return prose::clipped(why, theme.dim, usize::from(width));
+        return prose::clipped_line(why, theme.dim, usize::from(width));
     };
     let width = u64::from(width);
-    let reach =
-        |lsn: Lsn| width - (wal.bytes_ahead_of(lsn).min(span) * (width * 3 / 4)).div_ceil(span.max(1)).min(width);
+    let reach = |lsn: Lsn| {
+        width
+            - (wal.bytes_ahead_of(lsn).min(bar_span_bytes) * (width * 3 / 4)).div_ceil(bar_span_bytes.max(1)).min(width)
+    };
     let [sent, write, flush, replay] = standby.stages;
     let mut from = 0;
     let mut spans = Vec::with_capacity(5);
     for (i, step) in [replay, flush, write, sent].into_iter().enumerate() {
         let to = step.map_or(from, reach).max(from);
-        let style = if is_fresh(standby) { theme.steps[i] } else { theme.dim };
+        let style = if is_connected(standby) { theme.steps[i] } else { theme.dim };
         spans.push(Span::styled(PIECES[i].0.repeat((to - from) as usize), style));
         from = to;
     }
@@ -288,8 +313,8 @@ fn stage_lines(standby: &StandbyStatus, theme: &Theme) -> Vec<Line<'static>> {
     let value = value_style(standby, theme);
     let lags = [None, standby.lags_us[0], standby.lags_us[1], standby.lag_us];
     let line = |((word, lsn), lag_us): ((&str, Option<Lsn>), Option<i64>)| {
-        let behind = lsn.zip(standby.wal).map(|(lsn, wal)| metrics::bytes(wal.bytes_ahead_of(lsn)));
-        let known = [lsn.map(|lsn| lsn.to_string()), behind, lag_us.map(lag)];
+        let behind = lsn.zip(standby.wal).map(|(lsn, wal)| metrics::format_bytes(wal.bytes_ahead_of(lsn)));
+        let known = [lsn.map(|lsn| lsn.to_string()), behind, lag_us.map(format_lag)];
         let [at, behind, time] = known.map(|text| text.unwrap_or_else(|| "–".to_owned()));
         line![span!(theme.dim; "{word:<8}"), span!(value; "{at:<14} {behind:>10} behind {time:>10}")]
     };
@@ -307,8 +332,8 @@ fn stage_summary(standby: &StandbyStatus, width: u16, theme: &Theme) -> Line<'st
         }
         let text = match lsn.zip(standby.wal) {
             None => lsn.map_or_else(|| "–".to_owned(), |lsn| lsn.to_string()),
-            Some((lsn, wal)) if long => format!("{lsn} (−{})", metrics::bytes(wal.bytes_ahead_of(lsn))),
-            Some((lsn, wal)) => metrics::bytes(wal.bytes_ahead_of(lsn)),
+            Some((lsn, wal)) if long => format!("{lsn} (−{})", metrics::format_bytes(wal.bytes_ahead_of(lsn))),
+            Some((lsn, wal)) => metrics::format_bytes(wal.bytes_ahead_of(lsn)),
         };
         spans.push(span!(theme.dim; "{word} "));
         spans.push(Span::styled(text, value));

@@ -16,19 +16,19 @@ pub(super) struct Mentions(BTreeSet<String>);
 
 impl Mentions {
     /// What the lesson mentions now.
-    pub fn of(model: Model) -> Self {
+    pub fn in_current_lesson(model: Model) -> Self {
         let Some(script) = &model.shared.script else { return Self(BTreeSet::new()) };
         let mut words = word_set(&text::text(script));
         // An article, and no group's name.
         words.remove("a");
         words.extend(script.highlights().iter().map(ToString::to_string));
-        let shown = script.text_step().into_iter().flat_map(|step| &step.show);
+        let shown = script.displayed_text_step().into_iter().flat_map(|step| &step.show);
         words.extend(shown.flat_map(|metric| word_set(&metric.to_string())));
-        words.extend(script.goal().iter().flat_map(|condition| word_set(&condition.text)));
+        words.extend(script.current_goal_conditions().iter().flat_map(|condition| word_set(&condition.text)));
         Self(words)
     }
 
-    pub fn has(&self, name: &str) -> bool {
+    pub fn contains(&self, name: &str) -> bool {
         self.0.contains(name)
     }
 }
@@ -40,15 +40,15 @@ fn word_set(text: &str) -> BTreeSet<String> {
 
 /// The items shown in an area, with `each` lines for one and so many `scrolled` away; each with its first line. Where all fit, they keep their
 /// order. Else the last line says "▼ 3 more".
-pub(super) fn fit<'a, T>(
+pub(super) fn lay_out_visible_items<'a, T>(
     buf: &mut Buffer,
     area: Rect,
     items: &'a [T],
-    (each, scrolled): (usize, usize),
+    (lines_per_item, scrolled): (usize, usize),
     is_mentioned: impl Fn(&T) -> bool,
     theme: &Theme,
 ) -> Vec<(&'a T, Rect)> {
-    let (rows, all) = (area.rows().step_by(each), usize::from(area.height) / each);
+    let (rows, all) = (area.rows().step_by(lines_per_item), usize::from(area.height) / lines_per_item);
     if items.len() <= all {
         return items.iter().zip(rows).collect();
     }
@@ -56,7 +56,7 @@ pub(super) fn fit<'a, T>(
     let first = scrolled.min(items.len() - all);
     let last_page = first + all >= items.len();
     // The line that says how many are left takes the place of a row, unless there is only one.
-    let visible = if last_page { all } else { (usize::from(area.height).saturating_sub(1) / each).max(1) };
+    let visible = if last_page { all } else { (usize::from(area.height).saturating_sub(1) / lines_per_item).max(1) };
     let left = items.len().saturating_sub(first + visible);
     if left > 0 && area.height > 1 {
         widgets::line(buf, widgets::last_row(area), Line::styled(format!("▼ {left} more"), theme.key));

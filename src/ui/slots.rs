@@ -24,12 +24,14 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
         widgets::line(buf, inner, Line::styled("No slot keeps any WAL.", theme.dim));
     }
     let columns = SlotColumns::of(inner.width, &slots, model);
-    let mentions = Mentions::of(model);
-    let is_mentioned = |slot: &Slot| mentions.has(&slot.row.name);
-    for (slot, row) in rows::fit(buf, list, &slots, (1, view.scrolled(Panel::Slots)), is_mentioned, theme) {
+    let mentions = Mentions::in_current_lesson(model);
+    let is_mentioned = |slot: &Slot| mentions.contains(&slot.row.name);
+    for (slot, row) in
+        rows::lay_out_visible_items(buf, list, &slots, (1, view.scroll_offset(Panel::Slots)), is_mentioned, theme)
+    {
         columns.row(buf, row, slot, model, theme);
     }
-    widgets::line(buf, widgets::last_row(inner), disk(model, usize::from(inner.width), theme));
+    widgets::line(buf, widgets::last_row(inner), disk_space_line(model, usize::from(inner.width), theme));
 }
 
 /// Widths; 0 where a column doesn't fit.
@@ -59,20 +61,20 @@ impl SlotColumns {
             Some(false) => "copying",
             None => slot.row.wal_status.map_or("empty", WalStatus::word),
         };
-        let kept = slot.kept().map_or_else(|| "–".to_owned(), metrics::bytes);
-        let limit = slot.limit.map_or_else(|| "no limit".to_owned(), |l| format!("of {}", metrics::bytes(l)));
+        let kept = slot.retained_wal_bytes().map_or_else(|| "–".to_owned(), metrics::format_bytes);
+        let limit = slot.limit.map_or_else(|| "no limit".to_owned(), |l| format!("of {}", metrics::format_bytes(l)));
         let value = if slot.fresh { Style::new() } else { theme.dim };
         let cells = [
             Cell::new(self.name, slot_name(slot, model), value),
             Cell::new(self.status, format!("{glyph} {word}"), style),
-            Cell::right(self.kept, kept, value),
+            Cell::right_aligned(self.kept, kept, value),
             Cell::new(self.gauge, "", value),
             Cell::new(self.limit, limit, theme.dim),
         ];
-        widgets::row(buf, row, &cells);
+        widgets::draw_row(buf, row, &cells);
         if self.gauge > 0 {
             let at = Rect { x: row.x + self.name + self.status + self.kept + 3, width: self.gauge, ..row };
-            widgets::line(buf, at, gauge(slot, self.gauge, style, theme));
+            widgets::line(buf, at, retention_gauge(slot, self.gauge, style, theme));
         }
     }
 }
@@ -95,20 +97,20 @@ fn status_style(slot: &Slot, theme: &Theme) -> (&'static str, Style) {
 }
 
 /// The used part of the limit; empty where there is no limit.
-fn gauge(slot: &Slot, width: u16, style: Style, theme: &Theme) -> Line<'static> {
-    let Some((kept, limit)) = slot.kept().zip(slot.limit) else { return Line::default() };
+fn retention_gauge(slot: &Slot, width: u16, style: Style, theme: &Theme) -> Line<'static> {
+    let Some((kept, limit)) = slot.retained_wal_bytes().zip(slot.limit) else { return Line::default() };
     let used = (kept.min(limit) * u64::from(width)).div_ceil(limit.max(1)).min(u64::from(width)) as usize;
     Span::styled("█".repeat(used), style) + Span::styled("░".repeat(usize::from(width) - used), theme.border)
 }
 
-fn disk(model: Model, width: usize, theme: &Theme) -> Line<'static> {
-    let free = model.shared.disk_free.map(metrics::bytes);
+fn disk_space_line(model: Model, width: usize, theme: &Theme) -> Line<'static> {
+    let free = model.shared.disk_free.map(metrics::format_bytes);
     let free = free.map_or_else(|| "free space unknown".to_owned(), |size| format!("{size} free"));
     let floor = match model.shared.disk_floor {
         0 => "no floor".to_owned(),
-        floor if model.shared.disk_low => format!("writer paused (floor {})", metrics::bytes(floor)),
-        floor => format!("floor {}", metrics::bytes(floor)),
+        floor if model.shared.disk_low => format!("writer paused (floor {})", metrics::format_bytes(floor)),
+        floor => format!("floor {}", metrics::format_bytes(floor)),
     };
     let style = if model.shared.disk_low { theme.bad } else { theme.dim };
-    prose::clipped(&format!("disk: {free}, {floor}"), style, width)
+    prose::clipped_line(&format!("disk: {free}, {floor}"), style, width)
 }

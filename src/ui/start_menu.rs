@@ -80,25 +80,25 @@ pub enum StartIntent {
 
 impl StartMenu {
     /// What this input means; `size` is the terminal's.
-    pub fn key(&mut self, size: (u16, u16), input: &KeyInput) -> Option<StartIntent> {
+    pub fn handle_input(&mut self, terminal_size: (u16, u16), input: &KeyInput) -> Option<StartIntent> {
         let typed = std::mem::take(&mut self.typed);
         match input {
             KeyInput::Click(_, y) => {
-                let at = entry_at(size, self, *y)?;
+                let at = entry_index_at(terminal_size, self, *y)?;
                 if std::mem::replace(&mut self.selected, at) == at {
-                    return self.open();
+                    return self.open_selected();
                 }
             }
-            KeyInput::Wheel(up, ..) => self.move_by(if *up { -1 } else { 1 }),
+            KeyInput::Wheel(up, ..) => self.move_selection(if *up { -1 } else { 1 }),
             KeyInput::Key(key) => match key {
-                Key::Char(digit @ '0'..='9') => self.type_digits(typed, [*digit]),
-                Key::Up | Key::BackTab | Key::Char('k') => self.move_by(-1),
-                Key::Down | Key::Tab | Key::Char('j') => self.move_by(1),
-                Key::PageUp => self.move_by(-10),
-                Key::PageDown => self.move_by(10),
-                Key::Home => self.move_by(isize::MIN),
-                Key::End => self.move_by(isize::MAX),
-                Key::Enter | Key::Char(' ') => return self.open(),
+                Key::Char(digit @ '0'..='9') => self.select_by_typed_number(typed, [*digit]),
+                Key::Up | Key::BackTab | Key::Char('k') => self.move_selection(-1),
+                Key::Down | Key::Tab | Key::Char('j') => self.move_selection(1),
+                Key::PageUp => self.move_selection(-10),
+                Key::PageDown => self.move_selection(10),
+                Key::Home => self.move_selection(isize::MIN),
+                Key::End => self.move_selection(isize::MAX),
+                Key::Enter | Key::Char(' ') => return self.open_selected(),
                 Key::Char('q') | Key::Ctrl('c') => return Some(StartIntent::Quit),
                 Key::Char('?') => return Some(StartIntent::Help),
                 Key::Ctrl('l') => return Some(StartIntent::Redraw),
@@ -106,18 +106,18 @@ impl StartMenu {
                 _ => {}
             },
             // Digits typed so quickly that they came at once.
-            KeyInput::Burst(text) => self.type_digits(typed, text.chars().filter(char::is_ascii_digit)),
+            KeyInput::Burst(text) => self.select_by_typed_number(typed, text.chars().filter(char::is_ascii_digit)),
             KeyInput::Paste(_) | KeyInput::Resized(..) => {}
         }
         None
     }
 
-    fn move_by(&mut self, by: isize) {
+    fn move_selection(&mut self, by: isize) {
         self.selected = clamped_index(self.selected, by, self.entries.len());
     }
 
     /// "08" goes to lesson 8, and so does "8"; to its recording where that comes first.
-    fn type_digits(&mut self, mut typed: String, digits: impl IntoIterator<Item = char>) {
+    fn select_by_typed_number(&mut self, mut typed: String, digits: impl IntoIterator<Item = char>) {
         let lesson = |text: &str| text.parse().ok().and_then(|n| self.entries.iter().position(|e| e.number == Some(n)));
         for digit in digits {
             let both = format!("{typed}{digit}");
@@ -127,43 +127,44 @@ impl StartMenu {
         }
     }
 
-    fn open(&self) -> Option<StartIntent> {
+    fn open_selected(&self) -> Option<StartIntent> {
         self.entries.get(self.selected).map(|e| StartIntent::Open(e.target.clone()))
     }
 }
 
 pub fn render(frame: &mut Frame, menu: &StartMenu, view: &View) {
-    super::canvas(frame.buffer_mut(), view, |buf| {
+    super::draw_with_screen_setup(frame.buffer_mut(), view, |buf| {
         draw(buf, menu, &view.theme);
         if let Some(window) = view.windows.last() {
-            window.draw(buf, Lab::default().first(), view);
+            window.draw(buf, Lab::default().first_group(), view);
         }
     });
 }
 
-fn areas(area: Rect, menu: &StartMenu) -> (Rect, Rect, Rect) {
-    let inner = widgets::inset(widgets::middle(area, (WIDEST, area.height)), 2);
-    let wanted: usize = menu.notes.iter().map(|(tone, text)| note(*tone, text, inner.width, Style::new()).len()).sum();
+fn content_list_and_notes_areas(area: Rect, menu: &StartMenu) -> (Rect, Rect, Rect) {
+    let inner = widgets::inset_horizontally(widgets::centred_area(area, (WIDEST, area.height)), 2);
+    let wanted: usize =
+        menu.notes.iter().map(|(tone, text)| note_lines(*tone, text, inner.width, Style::new()).len()).sum();
     let foot = (wanted as u16).min(inner.height / 3);
     let list = Rect { y: inner.y + 4, height: inner.height.saturating_sub(4 + foot + 3), ..inner };
     (inner, list, Rect { y: list.bottom() + 1, height: foot, ..inner })
 }
 
 fn draw(buf: &mut Buffer, menu: &StartMenu, theme: &Theme) {
-    let (inner, list, notes_area) = areas(buf.area, menu);
+    let (inner, list, notes_area) = content_list_and_notes_areas(buf.area, menu);
     let what = Span::styled("  a PostgreSQL replication lab: real servers, broken on purpose", theme.dim);
-    let machine = prose::clipped(&menu.machine, theme.dim, usize::from(inner.width));
-    widgets::lines(buf, widgets::below(inner, 1), [Span::styled("replab", theme.primary) + what, machine]);
-    entries(buf, list, menu, theme);
-    let lines = menu.notes.iter().flat_map(|(t, text)| note(*t, text, inner.width, widgets::tone(theme, *t)));
+    let machine = prose::clipped_line(&menu.machine, theme.dim, usize::from(inner.width));
+    widgets::lines(buf, widgets::skip_top_rows(inner, 1), [Span::styled("replab", theme.primary) + what, machine]);
+    draw_entries(buf, list, menu, theme);
+    let lines = menu.notes.iter().flat_map(|(t, text)| note_lines(*t, text, inner.width, widgets::tone(theme, *t)));
     widgets::lines(buf, notes_area, lines);
     let keys = [("↑↓", "select"), ("0-9", "number"), ("Enter", "open"), ("?", "help"), ("q", "quit")];
     let spans = keys.into_iter().flat_map(|(key, word)| [Span::styled(key, theme.key), span!(theme.dim; " {word}   ")]);
     widgets::line(buf, widgets::last_row(inner), spans.collect::<Line>());
 }
 
-fn note(tone: Tone, text: &str, width: u16, style: Style) -> Vec<Line<'static>> {
-    prose::wrap_spans(&[span!(style; "{} {text}", widgets::sign(tone))], usize::from(width), 2)
+fn note_lines(tone: Tone, text: &str, width: u16, style: Style) -> Vec<Line<'static>> {
+    prose::wrap_spans(&[span!(style; "{} {text}", widgets::tone_glyph(tone))], usize::from(width), 2)
 }
 
 /// A line of the list.
@@ -173,7 +174,7 @@ enum MenuRow<'a> {
     Entry(&'a MenuEntry),
 }
 
-fn heading(menu: &StartMenu, group: &str) -> String {
+fn group_heading(menu: &StartMenu, group: &str) -> String {
     let lessons = || menu.entries.iter().filter(|e| e.group == group && matches!(e.target, MenuTarget::Lesson(_)));
     match (lessons().filter(|e| e.done).count(), lessons().count()) {
         (0, _) => group.to_owned(),
@@ -182,14 +183,18 @@ fn heading(menu: &StartMenu, group: &str) -> String {
 }
 
 /// The lines of the list, each with the index of its entry; and the first one shown in this area, so that the picked entry is seen.
-fn rows<'a>(menu: &'a StartMenu, area: Rect, theme: &Theme) -> (Vec<(MenuRow<'a>, Option<usize>)>, usize) {
+fn rows_and_first_visible<'a>(
+    menu: &'a StartMenu,
+    area: Rect,
+    theme: &Theme,
+) -> (Vec<(MenuRow<'a>, Option<usize>)>, usize) {
     let (mut rows, mut group) = (Vec::new(), "");
     for (at, entry) in menu.entries.iter().enumerate() {
         if entry.group != group {
             if !rows.is_empty() {
                 rows.push((MenuRow::Text(Line::default()), None));
             }
-            rows.push((MenuRow::Text(Line::styled(heading(menu, &entry.group), theme.title)), None));
+            rows.push((MenuRow::Text(Line::styled(group_heading(menu, &entry.group), theme.title)), None));
             group = &entry.group;
         }
         rows.push((MenuRow::Entry(entry), Some(at)));
@@ -204,8 +209,8 @@ fn rows<'a>(menu: &'a StartMenu, area: Rect, theme: &Theme) -> (Vec<(MenuRow<'a>
     (rows, first)
 }
 
-fn entries(buf: &mut Buffer, area: Rect, menu: &StartMenu, theme: &Theme) {
-    let (rows, first) = rows(menu, area, theme);
+fn draw_entries(buf: &mut Buffer, area: Rect, menu: &StartMenu, theme: &Theme) {
+    let (rows, first) = rows_and_first_visible(menu, area, theme);
     let has_more = rows.len() > first + usize::from(area.height);
     for ((row, at), line) in rows.into_iter().skip(first).zip(area.rows()) {
         match row {
@@ -214,10 +219,10 @@ fn entries(buf: &mut Buffer, area: Rect, menu: &StartMenu, theme: &Theme) {
         }
     }
     if first > 0 {
-        widgets::at_right(buf, area, Line::styled("▲ more", theme.key));
+        widgets::draw_right_aligned(buf, area, Line::styled("▲ more", theme.key));
     }
     if has_more {
-        widgets::at_right(buf, widgets::last_row(area), Line::styled("▼ more", theme.key));
+        widgets::draw_right_aligned(buf, widgets::last_row(area), Line::styled("▼ more", theme.key));
     }
 }
 
@@ -226,17 +231,17 @@ fn draw_entry(buf: &mut Buffer, line: Rect, entry: &MenuEntry, selected: bool, t
     let minutes = entry.minutes.map(|n| format!("{n} min")).unwrap_or_default();
     let cells = [
         Cell::new(1, if entry.done { "✔" } else { " " }, theme.good),
-        Cell::right(2, &number, theme.dim),
+        Cell::right_aligned(2, &number, theme.dim),
         Cell::new(line.width.saturating_sub(BELOW as u16 + 15).min(LONGEST), &entry.title, Style::new()),
-        Cell::right(6, &minutes, theme.dim),
+        Cell::right_aligned(6, &minutes, theme.dim),
     ];
-    widgets::choice(buf, line, selected, &cells, theme);
+    widgets::draw_list_row(buf, line, selected, &cells, theme);
 }
 
 /// The entry drawn in this row of the screen.
-fn entry_at(size: (u16, u16), menu: &StartMenu, y: u16) -> Option<usize> {
-    let (_, list, _) = areas(Rect::new(0, 0, size.0, size.1), menu);
-    let (rows, first) = rows(menu, list, &Theme::default());
+fn entry_index_at(size: (u16, u16), menu: &StartMenu, y: u16) -> Option<usize> {
+    let (_, list, _) = content_list_and_notes_areas(Rect::new(0, 0, size.0, size.1), menu);
+    let (rows, first) = rows_and_first_visible(menu, list, &Theme::default());
     let row = y.checked_sub(list.y).filter(|row| *row < list.height)?;
     rows.get(first + usize::from(row))?.1
 }

@@ -10,14 +10,14 @@ use crate::model::nodes::sample::NodeState;
 use crate::model::{LabStage, Model, Node};
 use crate::ui::theme::Theme;
 use crate::ui::view::View;
-use crate::ui::widgets::{self, spinner};
+use crate::ui::widgets::{self, spinner_frame};
 use crate::ui::{metrics, prose};
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let width = area.width.min(76);
     let failed = matches!(model.shared.stage, LabStage::Failed(_));
-    let mut lines = vec![Line::styled(head(model), theme.dim), Line::default()];
+    let mut lines = vec![Line::styled(startup_headline(model), theme.dim), Line::default()];
     lines.extend(model.nodes.iter().map(|n| node(n, model, theme)));
     lines.push(Line::default());
     if let LabStage::Failed(why) = &model.shared.stage {
@@ -28,20 +28,20 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
         lines.push(advice("q", "quits; nothing is left behind"));
     } else {
         let what = if model.shared.phase.is_empty() { "getting ready" } else { model.shared.phase.as_str() };
-        let spin = span!(theme.info; "{} ", spinner(model.shared.now));
+        let spin = span!(theme.info; "{} ", spinner_frame(model.shared.now));
         lines.push(line![spin, Span::raw(prose::clip(what, usize::from(width.saturating_sub(8))))]);
     }
-    let at = widgets::middle(area, (width, lines.len() as u16 + 4));
+    let at = widgets::centred_area(area, (width, lines.len() as u16 + 4));
     let title = if failed { "The lab did not start" } else { "Starting a real PostgreSQL cluster" };
-    let inner = widgets::panel(buf, at, title, true, theme);
+    let inner = widgets::draw_panel_frame(buf, at, title, true, theme);
     if !failed {
-        let elapsed = metrics::elapsed(model.shared.now.0 / 1_000);
-        widgets::corner(buf, at, Line::styled(elapsed, theme.dim));
+        let elapsed = metrics::format_elapsed(model.shared.now.0 / 1_000);
+        widgets::draw_top_corner_note(buf, at, Line::styled(elapsed, theme.dim));
     }
-    widgets::lines(buf, widgets::inset(widgets::below(inner, 1), 1), lines);
+    widgets::lines(buf, widgets::inset_horizontally(widgets::skip_top_rows(inner, 1), 1), lines);
 }
 
-fn head(model: Model) -> String {
+fn startup_headline(model: Model) -> String {
     let from = if model.shared.source.is_empty() { String::new() } else { format!(" from {}", model.shared.source) };
     let groups = match model.shared.group_names.len() {
         0 => String::new(),
@@ -53,7 +53,7 @@ fn head(model: Model) -> String {
 }
 
 fn node<'a>(node: &'a Node, model: Model, theme: &Theme) -> Line<'a> {
-    let spinner = spinner(model.shared.now);
+    let spinner = spinner_frame(model.shared.now);
     let (glyph, word, style) = match (node.phase.as_deref(), &node.state) {
         (Some(phase), _) if model.shared.stage == LabStage::Starting => (spinner, phase, theme.info),
         (Some(phase), _) => ("✖", phase, theme.bad),

@@ -48,19 +48,19 @@ impl SubscriptionArrow {
         };
         let word = match (subscription.state, subscription.age_us) {
             _ if cut => "cut".to_owned(),
-            (State::Silent, Some(age)) => format!("silent {}", metrics::micros(age)),
+            (State::Silent, Some(age)) => format!("silent {}", metrics::format_micros(age)),
             (state, _) => state.word().to_owned(),
         };
         Self { word, line, ends, style, is_healthy: subscription.state.is_healthy() && !cut }
     }
 }
 
-pub(super) fn lines(model: Model) -> u16 {
+pub(super) fn table_height(model: Model) -> u16 {
     if model.shared.subscription_status.is_empty() { 0 } else { 1 + model.shared.subscription_status.len() as u16 }
 }
 
 /// A row for each subscription: `?` is an unknown or stale value; `–` one that PostgreSQL doesn't count.
-pub(super) fn table(buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) {
+pub(super) fn draw_table(buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) {
     let widths = match area.width {
         EXTRA_WIDE.. => [9, 13, 8, 13, 7, 7, 15],
         WIDE.. => [9, 11, 7, 8, 7, 7, 15],
@@ -70,27 +70,33 @@ pub(super) fn table(buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) {
     let late = if area.width >= EXTRA_WIDE { "not arrived" } else { "missing" };
     let direction = if area.width < NARROW { "link" } else { "from → to" };
     let heads = [direction, "state", "newest", late, "errors", "no row", "origin differs"];
-    widgets::row(buf, area, &widgets::cells(&widths, 2, heads.map(|head| Span::styled(head, theme.dim))));
+    widgets::draw_row(
+        buf,
+        area,
+        &widgets::table_row_cells(&widths, 2, heads.map(|head| Span::styled(head, theme.dim))),
+    );
     // Those of the group shown come first.
     let mut all: Vec<&SubscriptionStatus> = model.shared.subscription_status.iter().collect();
     all.sort_by_key(|subscription| {
         ![Some(&subscription.from), Some(&subscription.to)].contains(&model.group_name.as_ref())
     });
-    let mentions = Mentions::of(model);
+    let mentions = Mentions::in_current_lesson(model);
     let is_mentioned = |subscription: &&SubscriptionStatus| {
-        mentions.has(subscription.from.as_str()) && mentions.has(subscription.to.as_str())
+        mentions.contains(subscription.from.as_str()) && mentions.contains(subscription.to.as_str())
     };
-    for (subscription, row) in rows::fit(buf, widgets::below(area, 1), &all, (1, 0), is_mentioned, theme) {
+    for (subscription, row) in
+        rows::lay_out_visible_items(buf, widgets::skip_top_rows(area, 1), &all, (1, 0), is_mentioned, theme)
+    {
         let arrow = SubscriptionArrow::of(model.shared, subscription, theme);
         let marked = |n: u64, style: Style| Span::styled(n.to_string(), if n > 0 { style } else { Style::new() });
         let counted = |n: Option<u64>, style| n.map_or(Span::raw("–"), |n| marked(n, style));
         let texts = [
             span!("{} → {}", subscription.from, subscription.to),
             Span::styled(arrow.word, arrow.style),
-            subscription.age_us.map_or(Span::raw("?"), |age| metrics::micros(age).into()),
+            subscription.age_us.map_or(Span::raw("?"), |age| metrics::format_micros(age).into()),
             match subscription.missing {
                 Some((at, n)) if model.shared.now.ms_since(at) < LIVE_MS => marked(n, theme.warn),
-                Some((at, n)) if area.width >= EXTRA_WIDE => span!(theme.dim; "{n} at {}", at.clock()),
+                Some((at, n)) if area.width >= EXTRA_WIDE => span!(theme.dim; "{n} at {}", at.format_elapsed()),
                 _ => Span::raw("?"),
             },
             marked(subscription.errors, theme.bad),
@@ -98,6 +104,6 @@ pub(super) fn table(buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) {
             // No warning: a client that has seen a row may change it, whichever server wrote it last.
             counted(subscription.origin_differs, Style::new()),
         ];
-        widgets::row(buf, row, &widgets::cells(&widths, 2, texts));
+        widgets::draw_row(buf, row, &widgets::table_row_cells(&widths, 2, texts));
     }
 }

@@ -49,8 +49,8 @@ pub(super) struct CellStyle {
 }
 
 /// The picture; `theme` has the colours for cells that leave theirs to the terminal.
-pub fn svg(buffer: &Buffer, theme: &Theme) -> String {
-    let mut page = canvas(buffer, theme);
+pub fn render_svg(buffer: &Buffer, theme: &Theme) -> String {
+    let mut page = start_svg_document(buffer, theme);
     draw(&mut page, buffer, theme);
     page.finish()
 }
@@ -59,14 +59,14 @@ pub fn svg(buffer: &Buffer, theme: &Theme) -> String {
 pub fn animated_svg(buffers: &[Buffer], theme: &Theme, seconds: u32) -> String {
     let Some(first) = buffers.first() else { return String::new() };
     let (count, whole) = (buffers.len() as u32, buffers.len() as u32 * seconds);
-    let mut page = canvas(first, theme);
+    let mut page = start_svg_document(first, theme);
     // One share of the time each: `step-end` has nothing between visible and hidden.
     let share = 100.0 / f64::from(count);
     let style = format!(
         "g{{visibility:hidden;animation:turn {whole}s infinite step-end}}\
          @keyframes turn{{0%{{visibility:visible}}{share:.3}%{{visibility:hidden}}}}"
     );
-    page.leaf("style", &[], &style);
+    page.text_element("style", &[], &style);
     for (buffer, delay) in buffers.iter().zip((0..).step_by(seconds as usize)) {
         page.open("g", &[("style", &format!("animation-delay:{delay}s"))]);
         draw(&mut page, buffer, theme);
@@ -75,27 +75,30 @@ pub fn animated_svg(buffers: &[Buffer], theme: &Theme, seconds: u32) -> String {
     page.finish()
 }
 
-fn canvas(buffer: &Buffer, theme: &Theme) -> Markup {
+fn start_svg_document(buffer: &Buffer, theme: &Theme) -> Markup {
     let (columns, rows) = (f64::from(buffer.area.width), f64::from(buffer.area.height));
     let mut page = Markup::with_prologue("");
     let view_box = format!("0 0 {:.1} {:.1}", columns * WIDTH, rows * HEIGHT);
     let (space, fonts) = ("http://www.w3.org/2000/svg", "DejaVu Sans Mono, Menlo, Consolas, monospace");
     page.open("svg", &[("xmlns", &space), ("viewBox", &view_box), ("font-family", &fonts), ("font-size", &14)]);
-    page.empty("rect", &[("width", &"100%"), ("height", &"100%"), ("fill", &hex(background(theme)))]);
+    page.empty_element(
+        "rect",
+        &[("width", &"100%"), ("height", &"100%"), ("fill", &hex_colour(background_rgb(theme)))],
+    );
     page
 }
 
-fn background(theme: &Theme) -> u32 {
+fn background_rgb(theme: &Theme) -> u32 {
     colour(theme.base.bg, 0x0f_141b)
 }
 
 fn draw(page: &mut Markup, buffer: &Buffer, theme: &Theme) {
     for (y, row) in buffer.content.chunks(usize::from(buffer.area.width.max(1))).enumerate() {
-        for run in runs(row, theme) {
-            run.draw_background(page, y, background(theme));
+        for run in same_style_runs(row, theme) {
+            run.draw_background(page, y, background_rgb(theme));
         }
-        for run in runs(row, theme) {
-            run.text(page, y);
+        for run in same_style_runs(row, theme) {
+            run.draw_text(page, y);
         }
     }
 }
@@ -107,7 +110,7 @@ struct CellRun<'a> {
     cells: &'a [Cell],
 }
 
-fn runs<'a>(row: &'a [Cell], theme: &'a Theme) -> impl Iterator<Item = CellRun<'a>> {
+fn same_style_runs<'a>(row: &'a [Cell], theme: &'a Theme) -> impl Iterator<Item = CellRun<'a>> {
     let mut first = 0;
     row.chunk_by(move |a, b| cell_style(a, theme) == cell_style(b, theme)).map(move |cells| {
         let run = CellRun { first, style: cell_style(&cells[0], theme), cells };
@@ -122,23 +125,23 @@ impl CellRun<'_> {
             return;
         }
         let (x, y, width, fill) =
-            (x_position(self.first), y as f64 * HEIGHT, x_position(self.cells.len()), hex(self.style.bg));
-        page.empty("rect", &[("x", &x), ("y", &y), ("width", &width), ("height", &HEIGHT), ("fill", &fill)]);
+            (x_position(self.first), y as f64 * HEIGHT, x_position(self.cells.len()), hex_colour(self.style.bg));
+        page.empty_element("rect", &[("x", &x), ("y", &y), ("width", &width), ("height", &HEIGHT), ("fill", &fill)]);
     }
 
     /// Word by word: a renderer may know only the first of an element's positions (librsvg does).
-    fn text(&self, page: &mut Markup, y: usize) {
+    fn draw_text(&self, page: &mut Markup, y: usize) {
         let mut first = self.first;
         for cells in self.cells.chunk_by(|a, b| is_blank(a) == is_blank(b)) {
             if !is_blank(&cells[0]) {
-                CellRun { first, style: self.style, cells }.word(page, y);
+                CellRun { first, style: self.style, cells }.draw_word(page, y);
             }
             first += cells.len();
         }
     }
 
     /// Every character has its own position, so that no font's widths move the next one.
-    fn word(&self, page: &mut Markup, y: usize) {
+    fn draw_word(&self, page: &mut Markup, y: usize) {
         let (mut positions, mut text) = (Vec::new(), String::new());
         for (n, cell) in self.cells.iter().enumerate() {
             // A letter and its accent, which are two characters, share one position.
@@ -146,12 +149,13 @@ impl CellRun<'_> {
             positions.extend(std::iter::repeat_n(here, cell.symbol().chars().count()));
             text.push_str(cell.symbol());
         }
-        let (positions, baseline, fill) = (positions.join(" "), y as f64 * HEIGHT + BASELINE, hex(self.style.fg));
+        let (positions, baseline, fill) =
+            (positions.join(" "), y as f64 * HEIGHT + BASELINE, hex_colour(self.style.fg));
         let mut attributes: Vec<Attribute<'_>> = vec![("x", &positions), ("y", &baseline), ("fill", &fill)];
         for (_, name, value) in MODIFIERS.iter().filter(|(kind, ..)| self.style.modifier.contains(*kind)) {
             attributes.push((name, value));
         }
-        page.leaf("text", &attributes, &text);
+        page.text_element("text", &attributes, &text);
     }
 }
 
@@ -161,7 +165,7 @@ fn is_blank(cell: &Cell) -> bool {
 
 pub(super) fn cell_style(cell: &Cell, theme: &Theme) -> CellStyle {
     let fg = colour(Some(cell.fg), colour(theme.base.fg, 0xd7_dee8));
-    let bg = colour(Some(cell.bg), background(theme));
+    let bg = colour(Some(cell.bg), background_rgb(theme));
     let (fg, bg) = if cell.modifier.contains(Modifier::REVERSED) { (bg, fg) } else { (fg, bg) };
     CellStyle { fg, bg, modifier: cell.modifier }
 }
@@ -170,17 +174,17 @@ fn x_position(column: usize) -> String {
     format!("{:.1}", column as f64 * WIDTH)
 }
 
-fn hex(colour: u32) -> String {
+fn hex_colour(colour: u32) -> String {
     format!("#{colour:06x}")
 }
 
 /// As 24 bits; `own` where a cell leaves the colour to the terminal.
-fn colour(colour: Option<Color>, own: u32) -> u32 {
+fn colour(colour: Option<Color>, default_rgb: u32) -> u32 {
     let known = match colour {
         None | Some(Color::Reset) => None,
         Some(Color::Rgb(r, g, b)) => return u32::from_be_bytes([0, r, g, b]),
         Some(Color::Indexed(n)) => ANSI_COLOURS.get(usize::from(n)),
         Some(named) => ANSI_COLOURS.iter().find(|(name, _)| *name == named),
     };
-    known.map_or(own, |(_, bits)| *bits)
+    known.map_or(default_rgb, |(_, bits)| *bits)
 }

@@ -66,8 +66,8 @@ pub enum Shade {
 
 impl Shade {
     /// By the terminal's "text;background" (`COLORFGBG`): of its sixteen colours, the two whites are a light background. Else dark.
-    pub fn of_terminal(colours: &str) -> Self {
-        match colours.rsplit_once(';') {
+    pub fn of_terminal(colorfgbg: &str) -> Self {
+        match colorfgbg.rsplit_once(';') {
             Some((_, "7" | "15")) => Self::Light,
             _ => Self::Dark,
         }
@@ -140,7 +140,7 @@ struct Palette {
 }
 
 /// Nearly all colour-blind people can tell blue, amber and orange-red apart; words and glyphs say the same.
-const DARK: Theme = full(&Palette {
+const DARK: Theme = true_colour_theme(&Palette {
     background: 0x000f_141b,
     raised: 0x0026_3242,
     text: 0x00d7_dee8,
@@ -155,7 +155,7 @@ const DARK: Theme = full(&Palette {
     steps: [0x0052_d1ac, 0x003b_9cc9, 0x006f_7fd6, 0x008a_6fb0],
 });
 
-const LIGHT: Theme = full(&Palette {
+const LIGHT: Theme = true_colour_theme(&Palette {
     background: 0x00fb_faf6,
     raised: 0x00e3_e8ef,
     text: 0x001d_2530,
@@ -171,7 +171,7 @@ const LIGHT: Theme = full(&Palette {
 });
 
 /// Text has a contrast of at least 7:1 to the background (WCAG 2, 1.4.6).
-const CONTRAST: Theme = full(&Palette {
+const CONTRAST: Theme = true_colour_theme(&Palette {
     background: 0x0000_0000,
     raised: 0x0033_3333,
     text: 0x00ff_ffff,
@@ -187,7 +187,7 @@ const CONTRAST: Theme = full(&Palette {
 });
 
 /// After Okabe and Ito's colours, which can be told apart with all common kinds of colour blindness.
-const COLOUR_BLIND: Theme = full(&Palette {
+const COLOUR_BLIND: Theme = true_colour_theme(&Palette {
     background: 0x000f_141b,
     raised: 0x0026_3242,
     text: 0x00e6_e6e6,
@@ -210,7 +210,7 @@ struct AnsiPalette {
     steps: [Color; 4],
 }
 
-const DARK_NAMED: Theme = sixteen(&AnsiPalette {
+const DARK_NAMED: Theme = sixteen_colour_theme(&AnsiPalette {
     good: Color::Green,
     amber: Color::Yellow,
     blue: Color::LightCyan,
@@ -218,7 +218,7 @@ const DARK_NAMED: Theme = sixteen(&AnsiPalette {
 });
 
 /// No meaning depends on green against red.
-const BLUE_NAMED: Theme = sixteen(&AnsiPalette {
+const BLUE_NAMED: Theme = sixteen_colour_theme(&AnsiPalette {
     good: Color::LightBlue,
     amber: Color::Yellow,
     blue: Color::LightCyan,
@@ -226,45 +226,51 @@ const BLUE_NAMED: Theme = sixteen(&AnsiPalette {
 });
 
 /// Green, cyan and yellow can't be read on white, nor white on them: blue, magenta and red are left. Glyphs tell the bar's stages apart.
-const LIGHT_NAMED: Theme = sixteen(&AnsiPalette {
+const LIGHT_NAMED: Theme = sixteen_colour_theme(&AnsiPalette {
     good: Color::Blue,
     amber: Color::Magenta,
     blue: Color::Blue,
     steps: [Color::Blue, Color::Blue, Color::Magenta, Color::Magenta],
 });
 
-const fn fg(hex: u32) -> Style {
+const fn foreground_style(hex: u32) -> Style {
     Style::new().fg(Color::from_u32(hex))
 }
 
-const fn full(p: &Palette) -> Theme {
-    let badge = fg(p.background).bold();
+const fn true_colour_theme(p: &Palette) -> Theme {
+    let badge = foreground_style(p.background).bold();
     Theme {
         mode: ColourMode::Full,
-        base: fg(p.text).bg(Color::from_u32(p.background)),
-        dim: fg(p.dim),
-        strong: fg(p.text).bold(),
-        border: fg(p.line),
-        focus: fg(p.focus),
-        title: fg(p.text).bold(),
-        good: fg(p.good),
-        warn: fg(p.warn),
-        bad: fg(p.bad),
-        info: fg(p.info),
-        primary: fg(p.primary).bold(),
-        standby: fg(p.info).bold(),
-        key: fg(p.focus).bold(),
+        base: foreground_style(p.text).bg(Color::from_u32(p.background)),
+        dim: foreground_style(p.dim),
+        strong: foreground_style(p.text).bold(),
+        border: foreground_style(p.line),
+        focus: foreground_style(p.focus),
+        title: foreground_style(p.text).bold(),
+        good: foreground_style(p.good),
+        warn: foreground_style(p.warn),
+        bad: foreground_style(p.bad),
+        info: foreground_style(p.info),
+        primary: foreground_style(p.primary).bold(),
+        standby: foreground_style(p.info).bold(),
+        key: foreground_style(p.focus).bold(),
         selected: Style::new().bg(Color::from_u32(p.raised)).bold(),
-        code: fg(p.info).bg(Color::from_u32(p.raised)),
-        badge: fg(p.text).bg(Color::from_u32(p.raised)),
+        code: foreground_style(p.info).bg(Color::from_u32(p.raised)),
+        badge: foreground_style(p.text).bg(Color::from_u32(p.raised)),
         badge_bad: badge.bg(Color::from_u32(p.bad)),
         badge_warn: badge.bg(Color::from_u32(p.warn)),
         badge_good: badge.bg(Color::from_u32(p.good)),
-        steps: [fg(p.steps[0]), fg(p.steps[1]), fg(p.steps[2]), fg(p.steps[3]), fg(p.line)],
+        steps: [
+            foreground_style(p.steps[0]),
+            foreground_style(p.steps[1]),
+            foreground_style(p.steps[2]),
+            foreground_style(p.steps[3]),
+            foreground_style(p.line),
+        ],
     }
 }
 
-const fn sixteen(named: &AnsiPalette) -> Theme {
+const fn sixteen_colour_theme(named: &AnsiPalette) -> Theme {
     let bold = Style::new().bold();
     let reverse = bold.reversed();
     Theme {

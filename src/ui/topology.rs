@@ -16,7 +16,7 @@ use crate::model::{Lab, Model, Node, NodeName};
 use crate::ui::node_badge::{self, NodeBadge};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
-use crate::ui::widgets::{self, spinner};
+use crate::ui::widgets::{self, spinner_frame};
 use crate::ui::{metrics, prose, writes};
 
 mod graph;
@@ -26,27 +26,33 @@ mod ring;
 mod side;
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
-    let inner = widgets::panel(buf, area, "Cluster", view.focus == Panel::Cluster, &view.theme);
+    let inner = widgets::draw_panel_frame(buf, area, "Cluster", view.focus == Panel::Cluster, &view.theme);
     let count = metrics::plural(lab.iter().map(|model| model.nodes.len()).sum(), "node");
-    if lab.count() > 1 {
-        let text = format!("{}, {count}", metrics::plural(lab.count(), "group"));
-        widgets::corner(buf, area, Line::styled(text, view.theme.dim));
+    if lab.group_count() > 1 {
+        let text = format!("{}, {count}", metrics::plural(lab.group_count(), "group"));
+        widgets::draw_top_corner_note(buf, area, Line::styled(text, view.theme.dim));
         if !mesh::render(buf, inner, lab, view) {
-            widgets::corner_below(buf, area, Line::styled("too small to draw them", view.theme.dim));
+            widgets::draw_bottom_corner_note(buf, area, Line::styled("too small to draw them", view.theme.dim));
         }
         return;
     }
-    let tree = NodeTree::of(lab.first());
-    let header = lineage(tree.model, widgets::corner_width(area).saturating_sub(prose::width(&count)));
-    widgets::corner(buf, area, Line::styled(format!("{header}{count}"), view.theme.dim));
+    let tree = NodeTree::of(lab.first_group());
+    let header = describe_timeline_history(
+        tree.model,
+        widgets::max_corner_note_width(area).saturating_sub(prose::width(&count)),
+    );
+    widgets::draw_top_corner_note(buf, area, Line::styled(format!("{header}{count}"), view.theme.dim));
     match Drawing::of(&tree, inner) {
         Drawing::Upright(boxes) => graph::render(buf, inner, &tree, &boxes, view, &header),
         Drawing::Side(boxes) => {
             // Its boxes have no line for where a timeline forked off, but the lower frame is free.
-            let below =
-                if header.is_empty() { lineage(tree.model, usize::from(inner.width) - 3) } else { String::new() };
+            let below = if header.is_empty() {
+                describe_timeline_history(tree.model, usize::from(inner.width) - 3)
+            } else {
+                String::new()
+            };
             if let Some(text) = below.strip_suffix(" · ") {
-                widgets::corner_below(buf, area, Line::styled(text, view.theme.dim));
+                widgets::draw_bottom_corner_note(buf, area, Line::styled(text, view.theme.dim));
             }
             side::render(buf, inner, &tree, &boxes, view, &(header + &below));
         }
@@ -72,7 +78,7 @@ impl Drawing {
 }
 
 /// The last timelines that fit, with where each forked off: "tl 1→2 at 0/3000060 · "; where two histories parted: "1→2 at ..., 1→2 at ...".
-fn lineage(model: Model, width: usize) -> String {
+fn describe_timeline_history(model: Model, width: usize) -> String {
     let forks: Vec<&Timeline> = model.timelines.iter().filter(|t| t.parent.is_some()).collect();
     let texts = (0..forks.len()).map(|first| format!("tl {} · ", describe_forks(model, &forks[first..])));
     prose::first_fitting(texts, width).unwrap_or_default()
@@ -105,7 +111,7 @@ fn timeline_name(model: Model, timeline: &Timeline) -> String {
 }
 
 /// Where the timeline that this primary started forked off, unless the panel's header shows it.
-fn fork_of(model: Model, node: &Node, header: &str) -> Option<String> {
+fn describe_node_fork(model: Model, node: &Node, header: &str) -> Option<String> {
     let timeline = node.sample.as_ref().filter(|s| s.role == Role::Primary)?.timeline;
     let began = model.timelines.iter().rev().find(|t| t.id == timeline && t.node == node.name)?;
     let fork = format!("fork {}", began.fork?);
@@ -118,22 +124,22 @@ pub(super) fn node_at(area: Rect, lab: &Lab, view: &View, x: u16, y: u16) -> Opt
     found.map(|(group, name, _)| (group, name.clone()))
 }
 
-pub(super) fn area_of(area: Rect, lab: &Lab, view: &View, name: &NodeName) -> Option<Rect> {
+pub(super) fn node_area(area: Rect, lab: &Lab, view: &View, name: &NodeName) -> Option<Rect> {
     node_areas(area, lab, view).into_iter().find(|(_, found, _)| *found == name).map(|(.., at)| at)
 }
 
 /// Every node that is drawn, with the number of its group.
 fn node_areas<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<(usize, &'a NodeName, Rect)> {
-    let inner = widgets::inside(area);
+    let inner = widgets::inside_border(area);
     let of_group = |tree: NodeTree<'a>, area: Rect, boxes: Vec<Rect>| {
         let found = if boxes.is_empty() { list::layout(&tree, area, view) } else { (0..).zip(boxes).collect() };
         found.into_iter().map(move |(at, rect)| (tree.model.number, &tree.node(at).name, rect))
     };
-    if lab.count() > 1 {
-        let parts = lab.iter().zip(mesh::parts(inner, lab, view).0);
+    if lab.group_count() > 1 {
+        let parts = lab.iter().zip(mesh::group_and_error_areas(inner, lab, view).0);
         return parts.flat_map(|(model, part)| of_group(NodeTree::of(model), part.area, part.boxes)).collect();
     }
-    let tree = NodeTree::of(lab.first());
+    let tree = NodeTree::of(lab.first_group());
     let boxes = match Drawing::of(&tree, inner) {
         Drawing::Upright(boxes) | Drawing::Side(boxes) => boxes,
         Drawing::List => Vec::new(),
@@ -142,7 +148,7 @@ fn node_areas<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<(usize, &'a Node
 }
 
 /// The nodes in the panel's order, each with the number of its group: for moving from one to the next.
-pub(super) fn order(lab: &Lab) -> Vec<(usize, &NodeName)> {
+pub(super) fn nodes_in_display_order(lab: &Lab) -> Vec<(usize, &NodeName)> {
     let branches =
         lab.iter().flat_map(|model| NodeTree::of(model).branches.into_iter().map(move |b| (model.number, b)));
     branches.map(|(group, branch)| (group, &branch.node.name)).collect()
@@ -187,49 +193,49 @@ impl<'a> NodeTree<'a> {
         for child in model.group.nodes.iter().filter(|child| upstream(child) == Some(&node.name)) {
             self.add_subtree(child, Some(me));
         }
-        if let Some(last) = self.children(me).last() {
+        if let Some(last) = self.child_indices(me).last() {
             self.branches[last].last = true;
         }
     }
 
-    fn node(&self, at: usize) -> &'a Node {
-        self.branches[at].node
+    fn node(&self, branch_index: usize) -> &'a Node {
+        self.branches[branch_index].node
     }
 
     /// Nodes without standbys: a drawing has a column for each.
-    fn leaves(&self) -> u16 {
-        (0..self.branches.len()).filter(|i| self.children(*i).next().is_none()).count() as u16
+    fn leaf_count(&self) -> u16 {
+        (0..self.branches.len()).filter(|i| self.child_indices(*i).next().is_none()).count() as u16
     }
 
-    fn roots(&self) -> impl Iterator<Item = usize> {
+    fn root_indices(&self) -> impl Iterator<Item = usize> {
         (0..self.branches.len()).filter(|i| self.branches[*i].parent.is_none())
     }
 
-    fn children(&self, of: usize) -> impl Iterator<Item = usize> {
-        (0..self.branches.len()).filter(move |i| self.branches[*i].parent == Some(of))
+    fn child_indices(&self, parent_index: usize) -> impl Iterator<Item = usize> {
+        (0..self.branches.len()).filter(move |i| self.branches[*i].parent == Some(parent_index))
     }
 
-    fn standby(&self, at: usize) -> Option<&StandbyStatus> {
+    fn standby_status(&self, branch_index: usize) -> Option<&StandbyStatus> {
         self.standbys
             .get_or_init(|| self.model.replication_status())
             .iter()
-            .find(|status| status.name == self.node(at).name)
+            .find(|status| status.name == self.node(branch_index).name)
     }
 
-    fn is_selected(&self, at: usize, view: &View) -> bool {
-        view.selected_in(self.model) == Some(&self.node(at).name)
+    fn is_selected(&self, branch_index: usize, view: &View) -> bool {
+        view.selected_node_in_group(self.model) == Some(&self.node(branch_index).name)
     }
 
-    fn is_cut(&self, one: usize, other: usize) -> bool {
-        self.model.is_cut(&self.node(one).name, &self.node(other).name)
+    fn is_link_cut(&self, one: usize, other: usize) -> bool {
+        self.model.is_link_cut(&self.node(one).name, &self.node(other).name)
     }
 
     /// The state of a node's link to its upstream.
-    fn subscription(&self, at: usize) -> StreamState {
-        let (model, node) = (self.model, self.node(at));
-        let Some(standby) = self.standby(at) else { return StreamState::Gone };
+    fn upstream_stream_state(&self, branch_index: usize) -> StreamState {
+        let (model, node) = (self.model, self.node(branch_index));
+        let Some(standby) = self.standby_status(branch_index) else { return StreamState::Gone };
         match (&standby.link, &node.upstream) {
-            (_, Some(up)) if model.is_cut(up, &node.name) => StreamState::Cut,
+            (_, Some(up)) if model.is_link_cut(up, &node.name) => StreamState::Cut,
             (LinkStatus::Connected(_), _) => StreamState::Live(!standby.idle && model.writer.pulse.commits > 0),
             (LinkStatus::LastKnown { .. }, _) => StreamState::Silent,
             _ => StreamState::Gone,
@@ -237,15 +243,21 @@ impl<'a> NodeTree<'a> {
     }
 
     /// What is wrong with a node's link to its upstream; else the distance, while the link is live.
-    fn upstream_label(&self, at: usize, width: usize) -> Option<String> {
-        let node = self.node(at);
+    fn upstream_link_label(&self, branch_index: usize, width: usize) -> Option<String> {
+        let node = self.node(branch_index);
         let (up, own) = (LinkEnd::Node(node.upstream.clone()?), LinkEnd::Node(node.name.clone()));
-        link_annotation(self.model, &up, &own, width, matches!(self.subscription(at), StreamState::Live(_)))
+        link_annotation(
+            self.model,
+            &up,
+            &own,
+            width,
+            matches!(self.upstream_stream_state(branch_index), StreamState::Live(_)),
+        )
     }
 
     /// What is wrong between the clients and a node; else the distance, where they write there.
-    fn clients_label(&self, at: usize, width: usize) -> Option<String> {
-        let name = &self.node(at).name;
+    fn client_link_label(&self, branch_index: usize, width: usize) -> Option<String> {
+        let name = &self.node(branch_index).name;
         link_annotation(
             self.model,
             &LinkEnd::Client,
@@ -256,8 +268,14 @@ impl<'a> NodeTree<'a> {
     }
 
     /// The sign and colour of the clients at a node, where they write there or their route has a remark.
-    fn clients_sign(&self, at: usize, arrow: char, has_remark: bool, theme: &Theme) -> Option<(char, Style)> {
-        let (writer, name) = (&self.model.writer, &self.node(at).name);
+    fn client_link_glyph(
+        &self,
+        branch_index: usize,
+        arrow: char,
+        has_remark: bool,
+        theme: &Theme,
+    ) -> Option<(char, Style)> {
+        let (writer, name) = (&self.model.writer, &self.node(branch_index).name);
         let is_served = writer.writes_to(name) && !writer.plan.paused && writer.plan.clients > 0;
         (has_remark || is_served).then(|| match has_remark {
             _ if self.model.shared.links.is_cut(&LinkEnd::Client, &LinkEnd::Node(name.clone())) => ('╳', theme.bad),
@@ -285,7 +303,7 @@ enum StreamState {
 }
 
 impl StreamState {
-    fn word(self) -> &'static str {
+    fn label(self) -> &'static str {
         match self {
             Self::Live(_) | Self::Cut => "",
             Self::Silent => "silent",
@@ -304,21 +322,34 @@ impl StreamState {
 }
 
 /// The faults of a link; without any, its distance if it `is_used`.
-fn link_annotation(model: Model, up: &LinkEnd, below: &LinkEnd, width: usize, is_used: bool) -> Option<String> {
-    let distance = || model.shared.regions.away(up, below).filter(|_| is_used).map(|away| away.to_string());
-    Some(faults(model, up, below, width)).filter(|text| !text.is_empty()).or_else(distance)
+fn link_annotation(
+    model: Model,
+    upper_end: &LinkEnd,
+    lower_end: &LinkEnd,
+    width: usize,
+    is_used: bool,
+) -> Option<String> {
+    let distance =
+        || model.shared.regions.distance_between(upper_end, lower_end).filter(|_| is_used).map(|away| away.to_string());
+    Some(describe_link_faults(model, upper_end, lower_end, width)).filter(|text| !text.is_empty()).or_else(distance)
 }
 
 /// What is wrong with a link, worst first. A fault of one direction has an arrow: down from the upper end, or up to it. With a cut, the
 /// others are shown only if all fit: they matter when the cut is healed.
-fn faults(model: Model, up: &LinkEnd, below: &LinkEnd, available: usize) -> String {
-    let (down, back) = (model.shared.links.direction_faults(up, below), model.shared.links.direction_faults(below, up));
-    let downward =
-        down.kinds().map(|fault_kind| format!("{}{}", fault_kind.word(), if back.has(fault_kind) { "" } else { "↓" }));
-    let upward =
-        back.kinds().filter(|fault_kind| !down.has(*fault_kind)).map(|fault_kind| format!("{}↑", fault_kind.word()));
+fn describe_link_faults(model: Model, upper_end: &LinkEnd, lower_end: &LinkEnd, max_width: usize) -> String {
+    let (down, back) = (
+        model.shared.links.direction_faults(upper_end, lower_end),
+        model.shared.links.direction_faults(lower_end, upper_end),
+    );
+    let downward = down
+        .active_faults_worst_first()
+        .map(|fault_kind| format!("{}{}", fault_kind.badge_text(), if back.has(fault_kind) { "" } else { "↓" }));
+    let upward = back
+        .active_faults_worst_first()
+        .filter(|fault_kind| !down.has(*fault_kind))
+        .map(|fault_kind| format!("{}↑", fault_kind.badge_text()));
     let text = downward.chain(upward).collect::<Vec<_>>().join(" + ");
-    if down.has(LinkFaultKind::Cut) && back.has(LinkFaultKind::Cut) && prose::width(&text) > available {
+    if down.has(LinkFaultKind::Cut) && back.has(LinkFaultKind::Cut) && prose::width(&text) > max_width {
         "cut".to_owned()
     } else {
         text
@@ -341,36 +372,38 @@ struct NodeCard {
 }
 
 impl NodeCard {
-    fn of(tree: &NodeTree, at: usize, theme: &Theme) -> Self {
-        let (model, node, standby) = (tree.model, tree.node(at), tree.standby(at));
-        let stale = !node.answers() || model.shared.engine_down.is_some();
+    fn of(tree: &NodeTree, branch_index: usize, theme: &Theme) -> Self {
+        let (model, node, standby) = (tree.model, tree.node(branch_index), tree.standby_status(branch_index));
+        let stale = !node.is_responding() || model.shared.engine_down.is_some();
         let sample = node.sample.as_ref();
         // The upstream's sample has both positions of one moment. By a sample of its own, a standby would seem to be ahead of its primary.
         let streams = standby.filter(|r| matches!(r.link, LinkStatus::Connected(_))).and_then(|r| r.stages[3]);
         let own = |s: &Sample| if s.role == Role::Primary { s.wal } else { s.replayed.unwrap_or(s.wal) };
         let lsn = streams.or_else(|| sample.map(own));
-        let waits = if model.serving() == Some(&node.name) { model.blocked_commits().len() } else { 0 };
+        let waits = if model.write_target_name() == Some(&node.name) { model.blocked_commits().len() } else { 0 };
         // A node that is named after its region needs no suffix.
         let region = model.shared.regions.region(&node.name).filter(|region| **region != node.name);
         let region = region.map_or(String::new(), |region| format!(" ({region})"));
         Self {
             name: format!("{}{region}", node.name),
-            badge: node_badge::of(model, node, theme),
+            badge: node_badge::badge_for_node(model, node, theme),
             lsn: lsn.map(|l| l.to_string()).unwrap_or_default(),
             timeline: sample.map(|s| format!("tl {}", s.timeline)).unwrap_or_default(),
-            began_by: model.timeline_creator(node).map(|by| format!(" of {by}")).unwrap_or_default(),
-            note: note(model, node, standby, waits),
+            began_by: model.ambiguous_timeline_creator(node).map(|by| format!(" of {by}")).unwrap_or_default(),
+            note: node_card_note(model, node, standby, waits),
             value: if stale { theme.dim } else { Style::new() },
             warning: (stale || waits > 0).then_some(theme.warn),
         }
     }
 }
 
-fn note(model: Model, node: &Node, standby: Option<&StandbyStatus>, waits: usize) -> String {
-    let text = activity(model, node, standby, waits);
-    match (model.has_diverged(node), text.as_str()) {
+fn node_card_note(model: Model, node: &Node, standby: Option<&StandbyStatus>, waiting_commits: usize) -> String {
+    let text = describe_node_activity(model, node, standby, waiting_commits);
+    match (model.has_diverged_from_primary(node), text.as_str()) {
         // The text says so itself, or the node is shown as a second primary.
-        _ if standby.is_some_and(|r| r.link == LinkStatus::Forked) || model.rivals().any(|n| n.name == node.name) => {
+        _ if standby.is_some_and(|r| r.link == LinkStatus::Forked)
+            || model.rival_primaries().any(|n| n.name == node.name) =>
+        {
             text
         }
         (true, "") => "diverged".to_owned(),
@@ -379,31 +412,36 @@ fn note(model: Model, node: &Node, standby: Option<&StandbyStatus>, waits: usize
     }
 }
 
-fn activity(model: Model, node: &Node, standby: Option<&StandbyStatus>, waits: usize) -> String {
+fn describe_node_activity(
+    model: Model,
+    node: &Node,
+    standby: Option<&StandbyStatus>,
+    waiting_commits: usize,
+) -> String {
     if let Some(phase) = &node.phase {
-        return format!("{} {phase}", spinner(model.shared.now));
+        return format!("{} {phase}", spinner_frame(model.shared.now));
     }
-    if let Some(ms) = model.stale_ms(node).filter(|_| node.sample.is_some()) {
-        return format!("seen {} ago", metrics::elapsed(ms));
+    if let Some(ms) = model.stale_sample_age_ms(node).filter(|_| node.sample.is_some()) {
+        return format!("seen {} ago", metrics::format_elapsed(ms));
     }
     let is_foreign =
         node.sample.as_ref().is_some_and(|s| model.system_identifier.is_some_and(|id| id != s.system_identifier));
     match (node.role(), standby) {
         (Some(Role::Primary), _) if is_foreign => "another cluster".to_owned(),
-        (Some(Role::Primary), _) if model.writer.writes_to(&node.name) => load(model, waits),
+        (Some(Role::Primary), _) if model.writer.writes_to(&node.name) => describe_write_load(model, waiting_commits),
         (Some(Role::Standby), Some(status)) => describe_lag(status),
         _ => String::new(),
     }
 }
 
 /// Of the primary that the clients write to.
-fn load(model: Model, waits: usize) -> String {
-    match waits {
+fn describe_write_load(model: Model, waiting_commits: usize) -> String {
+    match waiting_commits {
         // Only the lab's own writes are counted: "0 writes/s" would be wrong while an application writes.
         0 if model.shared.has_external_clients && model.writer.plan.paused => String::new(),
         // "0 writes/s" alone would not say why.
-        1.. if writes::rate(model) < 1.0 => {
-            metrics::plural(waits, "commit") + singular_or_plural(waits as u64, " waits", " wait")
+        1.. if writes::commits_per_second(model) < 1.0 => {
+            metrics::plural(waiting_commits, "commit") + singular_or_plural(waiting_commits as u64, " waits", " wait")
         }
         _ => writes::describe_rate(model),
     }
@@ -414,8 +452,8 @@ fn describe_lag(standby: &StandbyStatus) -> String {
         (LinkStatus::Disconnected, _) => "disconnected".to_owned(),
         (LinkStatus::Forked, _) => "can't follow: forked".to_owned(),
         _ if standby.idle => "idle, up to date".to_owned(),
-        (LinkStatus::LastKnown { ms, .. }, _) => format!("silent {}", metrics::elapsed(*ms)),
-        (_, Some(bytes)) => format!("{} behind", metrics::bytes(bytes)),
+        (LinkStatus::LastKnown { ms, .. }, _) => format!("silent {}", metrics::format_elapsed(*ms)),
+        (_, Some(bytes)) => format!("{} behind", metrics::format_bytes(bytes)),
         _ => String::new(),
     }
 }

@@ -61,7 +61,7 @@ impl Panel {
     ];
 
     /// The panels that there are now, in the order of Tab.
-    pub(super) fn all_of(model: Model) -> Vec<Self> {
+    pub(super) fn all_available(model: Model) -> Vec<Self> {
         let mut all = Self::ALL;
         // The lesson, the last of them, comes first.
         all.rotate_right(1);
@@ -78,8 +78,8 @@ impl Panel {
     }
 
     /// The panel that a lesson points at, unless it points at a node.
-    pub(super) fn of_spot(spot: &HighlightTarget) -> Option<Self> {
-        let HighlightTarget::Part(part) = spot else { return None };
+    pub(super) fn for_highlight(target: &HighlightTarget) -> Option<Self> {
+        let HighlightTarget::Part(part) = target else { return None };
         Some(match part {
             ScreenPart::Cluster => Self::Cluster,
             ScreenPart::Replication => Self::Replication,
@@ -96,7 +96,7 @@ impl Panel {
     }
 
     /// Its name on a tab.
-    pub fn short(self) -> &'static str {
+    pub fn tab_label(self) -> &'static str {
         match self {
             Self::Commits => "Waiting",
             Self::Words => "Words",
@@ -146,12 +146,12 @@ pub trait Window: Any + Debug + Send {
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome;
 
     /// Returns the line that takes pasted text, if there is one.
-    fn input(&mut self) -> Option<&mut InputLine> {
+    fn input_line(&mut self) -> Option<&mut InputLine> {
         None
     }
 
     /// Whether Esc currently does something other than close the window.
-    fn keeps_esc(&self) -> bool {
+    fn handles_esc(&self) -> bool {
         false
     }
 }
@@ -177,7 +177,7 @@ pub enum Medium {
 
 impl Medium {
     /// The lines at the bottom that aren't in the frame: the keys, and the timeline that only the past has.
-    pub(super) fn hidden_rows(self, is_past: bool) -> u16 {
+    pub(super) fn hidden_bottom_rows(self, is_past: bool) -> u16 {
         match self {
             Self::Terminal => 0,
             Self::Animation => 1,
@@ -242,19 +242,19 @@ impl View {
     }
 
     /// The selected node: the one chosen, else the primary, else the first.
-    pub fn selected<'a>(&self, model: Model<'a>) -> Option<&'a Node> {
+    pub fn selected_node<'a>(&self, model: Model<'a>) -> Option<&'a Node> {
         let chosen = self.node.as_ref().and_then(|name| model.group.node(name));
         chosen.or_else(|| model.group.primary_node()).or_else(|| model.group.nodes.first())
     }
 
     /// The selected node, for a key that needs one.
-    pub(super) fn needs_node<'a>(&self, model: Model<'a>) -> KeyResult<&'a Node> {
-        self.selected(model).ok_or_else(|| "there is no node yet".to_owned())
+    pub(super) fn require_selected_node<'a>(&self, model: Model<'a>) -> KeyResult<&'a Node> {
+        self.selected_node(model).ok_or_else(|| "there is no node yet".to_owned())
     }
 
     /// The selected node, if this is the group shown: the cluster panel draws the others, too.
-    pub(super) fn selected_in<'a>(&self, model: Model<'a>) -> Option<&'a NodeName> {
-        self.selected(model).filter(|_| model.number == self.group).map(|node| &node.name)
+    pub(super) fn selected_node_in_group<'a>(&self, model: Model<'a>) -> Option<&'a NodeName> {
+        self.selected_node(model).filter(|_| model.number == self.group).map(|node| &node.name)
     }
 
     /// Whether the lesson has a panel.
@@ -263,16 +263,16 @@ impl View {
     }
 
     /// What covers the cluster and takes the keys, in words: a window, or the past.
-    pub fn covered_by(&self) -> Option<&'static str> {
+    pub fn overlay_name(&self) -> Option<&'static str> {
         let window = self.windows.last().map(|window| window.name());
         window.or(self.past.as_ref().map(|_| "the past"))
     }
 
     /// The name of the lesson after this one: the next of its class, or by number.
-    pub(super) fn next_lesson(&self, script: &Script) -> Option<String> {
+    pub(super) fn next_lesson_name(&self, script: &Script) -> Option<String> {
         match &self.class {
             Some(class) => class.next.clone(),
-            None => crate::scenario::after(&script.name).map(str::to_owned),
+            None => crate::scenario::next_shipped_lesson(&script.name).map(str::to_owned),
         }
     }
 
@@ -290,40 +290,47 @@ impl View {
     }
 
     /// Which of these was in focus last; else the first.
-    pub(super) fn latest(&self, among: &[Panel]) -> Option<Panel> {
+    pub(super) fn last_focused_panel(&self, among: &[Panel]) -> Option<Panel> {
         self.recent.iter().copied().find(|p| among.contains(p)).or_else(|| among.first().copied())
     }
 
     /// First line shown of a panel.
-    pub(super) fn scrolled(&self, panel: Panel) -> usize {
+    pub(super) fn scroll_offset(&self, panel: Panel) -> usize {
         self.scroll.get(&panel).copied().unwrap_or(0)
     }
 
     /// Starts a new text of the lesson at its top, and reads the metrics of all groups.
     pub fn sync_with_lesson(&mut self, lab: &Lab) {
-        self.cross_group_values = if lab.count() > 1 { lab.metrics() } else { BTreeMap::new() };
-        let home = |condition: &Condition| lab.iter().find(|model| condition.metric().belongs_to(*model));
-        let goal = lab.shared.script.as_ref().map_or(&[][..], Script::goal).iter().filter(|_| lab.count() > 1);
-        self.cross_group_values.extend(goal.filter_map(|one| Some((one.text.clone(), one.as_goal(home(one)?)))));
-        let model = lab.nth(self.group);
-        let text = model.shared.script.as_ref().and_then(Script::text_at);
+        self.cross_group_values = if lab.group_count() > 1 { lab.lesson_metric_values() } else { BTreeMap::new() };
+        let home = |condition: &Condition| lab.iter().find(|model| condition.metric().belongs_to_group(*model));
+        let goal = lab
+            .shared
+            .script
+            .as_ref()
+            .map_or(&[][..], Script::current_goal_conditions)
+            .iter()
+            .filter(|_| lab.group_count() > 1);
+        self.cross_group_values
+            .extend(goal.filter_map(|one| Some((one.text.clone(), one.describe_as_goal(home(one)?)))));
+        let model = lab.group_at(self.group);
+        let text = model.shared.script.as_ref().and_then(Script::displayed_text_index);
         if std::mem::replace(&mut self.text, text) != text {
             self.scroll.remove(&Panel::Lesson);
-            self.follow_text(lab);
+            self.focus_what_lesson_mentions(lab);
         }
     }
 
     /// Shows the group that a new text mentions, and the part that it points at, whatever was focused before.
-    fn follow_text(&mut self, lab: &Lab) {
+    fn focus_what_lesson_mentions(&mut self, lab: &Lab) {
         let Some(script) = &lab.shared.script else { return };
         let marked = script.highlights();
         let pointed = marked
             .iter()
-            .find_map(|spot| if let HighlightTarget::Node(name) = spot { lab.group_of_node(name) } else { None });
+            .find_map(|spot| if let HighlightTarget::Node(name) = spot { lab.group_index_of_node(name) } else { None });
         let shown = || {
-            let mut metrics = script.text_step().into_iter().flat_map(|step| &step.show);
+            let mut metrics = script.displayed_text_step().into_iter().flat_map(|step| &step.show);
             let of_one = |metric: &Metric| {
-                let mut groups = (0..lab.count()).filter(|group| metric.belongs_to(lab.nth(*group)));
+                let mut groups = (0..lab.group_count()).filter(|group| metric.belongs_to_group(lab.group_at(*group)));
                 groups.next().filter(|_| groups.next().is_none())
             };
             metrics.find_map(of_one)
@@ -331,7 +338,7 @@ impl View {
         if let Some(group) = pointed.or_else(shown).filter(|group| *group != self.group) {
             (self.group, self.node) = (group, None);
         }
-        let mut parts = marked.iter().filter_map(Panel::of_spot);
+        let mut parts = marked.iter().filter_map(Panel::for_highlight);
         let has_own_pane = matches!(self.focus, Panel::Cluster | Panel::Lesson);
         if let Some(part) = parts.next().filter(|_| !has_own_pane && !parts.any(|part| part == self.focus)) {
             self.focus_on(part);
@@ -344,30 +351,30 @@ impl View {
     }
 
     /// A goal's target and its current state.
-    pub(super) fn goal(&self, condition: &Condition, model: Model) -> String {
-        self.cross_group_values.get(&condition.text).cloned().unwrap_or_else(|| condition.as_goal(model))
+    pub(super) fn describe_goal(&self, condition: &Condition, model: Model) -> String {
+        self.cross_group_values.get(&condition.text).cloned().unwrap_or_else(|| condition.describe_as_goal(model))
     }
 
     /// The topmost window, if it is of this kind.
-    pub fn top<W: Window>(&self) -> Option<&W> {
+    pub fn top_window<W: Window>(&self) -> Option<&W> {
         let window: &dyn Any = self.windows.last()?.as_ref();
         window.downcast_ref()
     }
 
     /// Shows a toast in response to the last key.
-    pub fn notify(&mut self, tone: Tone, text: impl Into<String>) {
+    pub fn show_toast(&mut self, tone: Tone, text: impl Into<String>) {
         self.toast = Some(Toast { tone, text: text.into() });
     }
 
     /// Says why nothing is done.
-    pub(super) fn refuse(&mut self, why: &str) -> Option<Intent> {
-        self.notify(Tone::Warn, format!("not now: {why}"));
+    pub(super) fn show_refusal(&mut self, why: &str) -> Option<Intent> {
+        self.show_toast(Tone::Warn, format!("not now: {why}"));
         None
     }
 
     /// Copies a text. Only "sent": whether a terminal took it can't be known, and some refuse (tmux, where `set-clipboard` isn't `on`).
-    pub(super) fn copy(&mut self, text: String, how: &str) -> Intent {
-        self.notify(Tone::Good, format!("sent to the terminal's clipboard{how}"));
+    pub(super) fn copy_to_clipboard(&mut self, text: String, toast_suffix: &str) -> Intent {
+        self.show_toast(Tone::Good, format!("sent to the terminal's clipboard{toast_suffix}"));
         Intent::Copy(text)
     }
 }

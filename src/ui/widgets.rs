@@ -15,13 +15,13 @@ use crate::model::lab::journal::Tone;
 use crate::ui::prose;
 use crate::ui::theme::Theme;
 
-pub(super) fn spinner(now: Stamp) -> &'static str {
+pub(super) fn spinner_frame(now: Stamp) -> &'static str {
     const FRAMES: [&str; 10] = ["⠋", "⠙", "⠹", "⠸", "⠼", "⠴", "⠦", "⠧", "⠇", "⠏"];
     FRAMES[(now.0 / 100_000 % 10) as usize]
 }
 
 /// Writes text from (x, y) on, never outside `area`.
-pub(super) fn put(buf: &mut Buffer, area: Rect, x: u16, y: u16, text: &str, style: Style) {
+pub(super) fn draw_text_at(buf: &mut Buffer, area: Rect, x: u16, y: u16, text: &str, style: Style) {
     let area = area.intersection(buf.area);
     if x >= area.left() && x < area.right() && y >= area.top() && y < area.bottom() {
         buf.set_stringn(x, y, text, usize::from(area.right() - x), style);
@@ -33,7 +33,7 @@ pub(super) fn lines<'a>(buf: &mut Buffer, area: Rect, lines: impl IntoIterator<I
     let mut rest = area;
     for (row, line) in area.rows().zip(lines) {
         line.render(row, buf);
-        rest = below(rest, 1);
+        rest = skip_top_rows(rest, 1);
     }
     rest
 }
@@ -44,31 +44,31 @@ pub(super) fn line<'a>(buf: &mut Buffer, area: Rect, line: impl Into<Line<'a>>) 
 }
 
 /// Writes a line at the top of `area`, so that it ends at the right edge.
-pub(super) fn at_right(buf: &mut Buffer, area: Rect, text: Line<'_>) {
+pub(super) fn draw_right_aligned(buf: &mut Buffer, area: Rect, text: Line<'_>) {
     let width = (text.width() as u16).min(area.width);
     line(buf, Rect { x: area.right() - width, width, ..area }, text);
 }
 
 /// Writes lines in the middle of `area`.
-pub(super) fn centred(buf: &mut Buffer, area: Rect, text: Vec<Line<'_>>) {
+pub(super) fn draw_centred(buf: &mut Buffer, area: Rect, text: Vec<Line<'_>>) {
     let top = area.height.saturating_sub(text.len() as u16) / 2;
-    lines(buf, below(area, top), text.into_iter().map(Line::centered));
+    lines(buf, skip_top_rows(area, top), text.into_iter().map(Line::centered));
 }
 
 /// Writes a text from its line `first` on, or its last page.
-pub(super) fn page(buf: &mut Buffer, area: Rect, text: Vec<Line<'_>>, first: usize) {
-    let first = first.min(text.len().saturating_sub(usize::from(area.height)));
+pub(super) fn draw_scrolled_text(buf: &mut Buffer, area: Rect, text: Vec<Line<'_>>, first_line: usize) {
+    let first = first_line.min(text.len().saturating_sub(usize::from(area.height)));
     lines(buf, area, text.into_iter().skip(first));
 }
 
 /// The frame of a panel or of a node. The focused one is heavy, so that it needs no colour.
-pub(super) fn frame(focused: bool, theme: &Theme) -> Block<'static> {
+pub(super) fn border_block(focused: bool, theme: &Theme) -> Block<'static> {
     let (kind, style) = if focused { (BorderType::Thick, theme.focus) } else { (BorderType::Rounded, theme.border) };
     Block::bordered().border_type(kind).border_style(style)
 }
 
 /// A frame with a title, which has a mark if it is focused; returns the area inside.
-pub(super) fn panel<'a>(
+pub(super) fn draw_panel_frame<'a>(
     buf: &mut Buffer,
     area: Rect,
     title: impl Into<Line<'a>>,
@@ -78,34 +78,34 @@ pub(super) fn panel<'a>(
     let mut spans = vec![Span::raw(if focused { "▸" } else { " " })];
     spans.extend(title.into().spans);
     spans.push(Span::raw(" "));
-    let block = frame(focused, theme).title(Line::from(spans).style(theme.title));
+    let block = border_block(focused, theme).title(Line::from(spans).style(theme.title));
     let inner = block.inner(area);
     block.render(area, buf);
     inner
 }
 
 /// The widest note that fits in the corner of a frame, next to the title.
-pub(super) fn corner_width(area: Rect) -> usize {
+pub(super) fn max_corner_note_width(area: Rect) -> usize {
     usize::from(area.width).saturating_sub(23)
 }
 
 /// A note in the upper right of a frame, if it fits.
-pub(super) fn corner(buf: &mut Buffer, area: Rect, note: Line<'_>) {
-    if note.width() <= corner_width(area) {
-        in_frame(buf, area, area.y, note);
+pub(super) fn draw_top_corner_note(buf: &mut Buffer, area: Rect, note: Line<'_>) {
+    if note.width() <= max_corner_note_width(area) {
+        draw_note_on_border(buf, area, area.y, note);
     }
 }
 
-pub(super) fn corner_below(buf: &mut Buffer, area: Rect, note: Line<'_>) {
+pub(super) fn draw_bottom_corner_note(buf: &mut Buffer, area: Rect, note: Line<'_>) {
     if note.width() + 6 <= usize::from(area.width) && area.height > 2 {
-        in_frame(buf, area, area.bottom() - 1, note);
+        draw_note_on_border(buf, area, area.bottom() - 1, note);
     }
 }
 
-fn in_frame(buf: &mut Buffer, area: Rect, y: u16, note: Line<'_>) {
+fn draw_note_on_border(buf: &mut Buffer, area: Rect, y: u16, note: Line<'_>) {
     let spans = note.spans.into_iter().map(|span| span.patch_style(note.style));
     let apart = [Span::raw(" ")].into_iter().chain(spans).chain([Span::raw(" ")]);
-    at_right(buf, Rect { y, width: area.width - 1, height: 1, ..area }, apart.collect());
+    draw_right_aligned(buf, Rect { y, width: area.width - 1, height: 1, ..area }, apart.collect());
 }
 
 pub(super) fn badge(text: &str, style: Style) -> Span<'static> {
@@ -113,7 +113,7 @@ pub(super) fn badge(text: &str, style: Style) -> Span<'static> {
 }
 
 /// A key with its label.
-pub(super) fn hint(key: Key, label: &str, theme: &Theme) -> [Span<'static>; 2] {
+pub(super) fn key_hint(key: Key, label: &str, theme: &Theme) -> [Span<'static>; 2] {
     [span!(theme.key; "{key}"), span!(" {label}  ")]
 }
 
@@ -141,36 +141,40 @@ impl<'a> Cell<'a> {
     }
 
     /// A cell with its text at the right, as for numbers.
-    pub fn right(width: u16, text: impl Into<Cow<'a, str>>, style: Style) -> Self {
+    pub fn right_aligned(width: u16, text: impl Into<Cow<'a, str>>, style: Style) -> Self {
         Self { width, text: Span::styled(text, style), right: true }
     }
 }
 
 /// A row of columns with a blank between, at the top of `area`; those of width 0 are left out.
-pub(super) fn row(buf: &mut Buffer, area: Rect, cells: &[Cell<'_>]) {
+pub(super) fn draw_row(buf: &mut Buffer, area: Rect, cells: &[Cell<'_>]) {
     let mut x = area.x;
     for cell in cells.iter().filter(|c| c.width > 0) {
         let text = prose::clip(&cell.text.content, usize::from(cell.width));
         let pad = if cell.right { cell.width - prose::width(&text) as u16 } else { 0 };
-        put(buf, area, x + pad, area.y, &text, cell.text.style);
+        draw_text_at(buf, area, x + pad, area.y, &text, cell.text.style);
         x = x.saturating_add(cell.width + 1);
     }
 }
 
 /// The cells of a table's row: the first `words` columns have their text at the left, the others are right-aligned numbers.
-pub(super) fn cells<'a>(widths: &[u16], words: usize, texts: impl IntoIterator<Item = Span<'a>>) -> Vec<Cell<'a>> {
+pub(super) fn table_row_cells<'a>(
+    widths: &[u16],
+    left_aligned_count: usize,
+    texts: impl IntoIterator<Item = Span<'a>>,
+) -> Vec<Cell<'a>> {
     let columns = texts.into_iter().zip(widths).enumerate();
-    columns.map(|(at, (text, &width))| Cell { width, text, right: at >= words }).collect()
+    columns.map(|(at, (text, &width))| Cell { width, text, right: at >= left_aligned_count }).collect()
 }
 
 /// A row of a list, at the top of `area`: the one under the cursor has a mark and a colour.
-pub(super) fn choice(buf: &mut Buffer, area: Rect, selected: bool, cells: &[Cell<'_>], theme: &Theme) {
+pub(super) fn draw_list_row(buf: &mut Buffer, area: Rect, selected: bool, cells: &[Cell<'_>], theme: &Theme) {
     if selected {
-        buf.set_style(top(area, 1), theme.selected);
+        buf.set_style(top_rows(area, 1), theme.selected);
     }
-    put(buf, area, area.x, area.y, if selected { "▸" } else { " " }, theme.key);
+    draw_text_at(buf, area, area.x, area.y, if selected { "▸" } else { " " }, theme.key);
     let rest = Rect { x: area.x + 2, width: area.width.saturating_sub(2), ..area };
-    row(buf, rest, cells);
+    draw_row(buf, rest, cells);
 }
 
 pub(super) fn tone(theme: &Theme, tone: Tone) -> Style {
@@ -182,7 +186,7 @@ pub(super) fn tone(theme: &Theme, tone: Tone) -> Style {
     }
 }
 
-pub(super) fn sign(tone: Tone) -> &'static str {
+pub(super) fn tone_glyph(tone: Tone) -> &'static str {
     match tone {
         Tone::Plain => " ",
         Tone::Good => "✔",
@@ -192,19 +196,25 @@ pub(super) fn sign(tone: Tone) -> &'static str {
 }
 
 /// A window in the middle of the screen, at most as large as `wanted`; returns the area inside.
-pub(super) fn window(buf: &mut Buffer, wanted: (u16, u16), title: &str, foot: &str, theme: &Theme) -> Rect {
-    let at = middle(buf.area, wanted);
-    blank(buf, at, theme);
-    let inner = panel(buf, at, title, true, theme);
-    let foot = prose::clip(foot, usize::from(at.width).saturating_sub(6));
+pub(super) fn draw_window_frame(
+    buf: &mut Buffer,
+    max_size: (u16, u16),
+    title: &str,
+    footer: &str,
+    theme: &Theme,
+) -> Rect {
+    let at = centred_area(buf.area, max_size);
+    clear_area(buf, at, theme);
+    let inner = draw_panel_frame(buf, at, title, true, theme);
+    let foot = prose::clip(footer, usize::from(at.width).saturating_sub(6));
     if at.height > 2 && !foot.is_empty() {
         let foot = line![" ", foot, " "].style(theme.dim);
         line(buf, Rect { x: at.x + 2, width: foot.width() as u16, ..last_row(at) }, foot);
     }
-    inset(inner, 1)
+    inset_horizontally(inner, 1)
 }
 
-pub(super) fn blank(buf: &mut Buffer, area: Rect, theme: &Theme) {
+pub(super) fn clear_area(buf: &mut Buffer, area: Rect, theme: &Theme) {
     let area = area.intersection(buf.area);
     for position in area.positions() {
         buf[position].reset();
@@ -213,37 +223,37 @@ pub(super) fn blank(buf: &mut Buffer, area: Rect, theme: &Theme) {
 }
 
 /// Narrower by so many columns on both sides, unless it is narrow already.
-pub(super) fn inset(area: Rect, by: u16) -> Rect {
+pub(super) fn inset_horizontally(area: Rect, by: u16) -> Rect {
     if area.width > by * 2 + 10 { Rect { x: area.x + by, width: area.width - by * 2, ..area } } else { area }
 }
 
 /// Without its first `n` rows.
-pub(super) fn below(area: Rect, n: u16) -> Rect {
+pub(super) fn skip_top_rows(area: Rect, n: u16) -> Rect {
     let n = n.min(area.height);
     Rect { y: area.y + n, height: area.height - n, ..area }
 }
 
 /// Its first `n` rows.
-pub(super) fn top(area: Rect, n: u16) -> Rect {
+pub(super) fn top_rows(area: Rect, n: u16) -> Rect {
     Rect { height: n.min(area.height), ..area }
 }
 
 pub(super) fn last_row(area: Rect) -> Rect {
-    below(area, area.height.saturating_sub(1))
+    skip_top_rows(area, area.height.saturating_sub(1))
 }
 
 /// The area inside a frame.
-pub(super) fn inside(area: Rect) -> Rect {
+pub(super) fn inside_border(area: Rect) -> Rect {
     Rect::new(area.x + 1, area.y + 1, area.width.saturating_sub(2), area.height.saturating_sub(2))
 }
 
 /// An area of at most this size, in the middle of another one.
-pub(super) fn middle(area: Rect, (width, height): (u16, u16)) -> Rect {
+pub(super) fn centred_area(area: Rect, (width, height): (u16, u16)) -> Rect {
     let (width, height) = (width.min(area.width), height.min(area.height));
     Rect { x: area.x + (area.width - width) / 2, y: area.y + (area.height - height) / 2, width, height }
 }
 
 /// A sentence in the middle of an empty panel.
-pub(super) fn placeholder(buf: &mut Buffer, area: Rect, text: &str, theme: &Theme) {
-    centred(buf, area, prose::wrap(text, theme.dim, usize::from(area.width)));
+pub(super) fn draw_placeholder(buf: &mut Buffer, area: Rect, text: &str, theme: &Theme) {
+    draw_centred(buf, area, prose::wrap(text, theme.dim, usize::from(area.width)));
 }

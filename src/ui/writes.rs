@@ -14,14 +14,14 @@ use crate::model::work::loss::LossSeverity;
 use crate::model::work::verdict::{Verdict, Verification};
 use crate::ui::theme::Theme;
 use crate::ui::view::View;
-use crate::ui::widgets::{self, put};
+use crate::ui::widgets::{self, draw_text_at};
 use crate::ui::{metrics, prose};
 
 /// When the writer has reported nothing for so many milliseconds, its rate is shown as 0.
 const QUIET_MS: u64 = 2_000;
 
 /// Commits per second by the writer's last report; 0 when that is old.
-pub(super) fn rate(model: Model) -> f64 {
+pub(super) fn commits_per_second(model: Model) -> f64 {
     let pulse = &model.writer.pulse;
     if pulse.interval_us == 0 || model.shared.now.ms_since(model.writer.pulse_at) > QUIET_MS {
         return 0.0;
@@ -31,22 +31,22 @@ pub(super) fn rate(model: Model) -> f64 {
 
 /// "120 writes/s"
 pub(super) fn describe_rate(model: Model) -> String {
-    metrics::per_second(rate(model)).replacen("/s", " writes/s", 1)
+    metrics::format_rate(commits_per_second(model)).replacen("/s", " writes/s", 1)
 }
 
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
-    let inner = widgets::inset(inner, 1);
+    let inner = widgets::inset_horizontally(inner, 1);
     let width = usize::from(inner.width);
     let mut top = prose::wrap_spans(&describe_plan(model, width, theme), width, 0);
     if let Some(why) = blocked_reason(model) {
-        top.push(prose::clipped(&format!("▲ {why}"), theme.warn, width));
+        top.push(prose::clipped_line(&format!("▲ {why}"), theme.warn, width));
     }
-    top.extend(describe_applications(model).map(|text| prose::clipped(&text, theme.info, width)));
-    let verdict = model.verification.as_ref().map_or_else(Vec::new, |v| verdict(model, v, width, theme));
+    top.extend(describe_applications(model).map(|text| prose::clipped_line(&text, theme.info, width)));
+    let verdict = model.verification.as_ref().map_or_else(Vec::new, |v| verdict_lines(model, v, width, theme));
     let rest = widgets::lines(buf, inner, top);
-    let grid = counts_grid(buf, rest, rest.height.saturating_sub(verdict.len() as u16), model, theme);
-    widgets::lines(buf, widgets::below(rest, grid), verdict);
+    let grid = draw_counts_grid(buf, rest, rest.height.saturating_sub(verdict.len() as u16), model, theme);
+    widgets::lines(buf, widgets::skip_top_rows(rest, grid), verdict);
 }
 
 /// The connections of the user's applications.
@@ -55,7 +55,7 @@ fn describe_applications(model: Model) -> Option<String> {
     let all: Vec<&Traffic> = model.shared.traffic.iter().filter(here).collect();
     let sum = |of: fn(&Traffic) -> u64| all.iter().map(|t| of(t)).sum::<u64>();
     let connections = metrics::plural(sum(|t| t.open) as usize, "connection");
-    let (waiting, trips) = (sum(|t| t.waiting), metrics::count(sum(|t| t.round_trips)));
+    let (waiting, trips) = (sum(|t| t.waiting), metrics::format_count(sum(|t| t.round_trips)));
     (!all.is_empty()).then(|| format!("your apps: {connections}, {waiting} waiting, {trips} round trips"))
 }
 
@@ -83,7 +83,7 @@ fn describe_plan(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>
         _ if model.shared.disk_low => "paused: low disk space".to_owned(),
         _ if plan.paused => "paused".to_owned(),
         Rate::Max => "max rate".to_owned(),
-        Rate::PerSecond(n) => format!("{}/s target", metrics::count(n.into())),
+        Rate::PerSecond(n) => format!("{}/s target", metrics::format_count(n.into())),
     };
     let target = match (&model.writer.away, &plan.target) {
         (Some(host), _) => format!("its clients write to {host}"),
@@ -92,7 +92,7 @@ fn describe_plan(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>
     };
     let mix = plan.mix.map_or(String::new(), |mix| format!(" · mix {mix}"));
     let level = if width < 60 { String::new() } else { format!(" · synchronous_commit {}", plan.level) };
-    let now = metrics::per_second(rate(model));
+    let now = metrics::format_rate(commits_per_second(model));
     let whole = format!(" now · {wanted} · {target}{mix}{level}");
     // Where it would take a second line, the wanted rate is left out.
     let short = prose::width(&now) + prose::width(&whole) > width;
@@ -101,7 +101,7 @@ fn describe_plan(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>
 }
 
 /// The numbers, in as many columns as fit; returns the rows used. Zeros are dropped if a verdict needs the space.
-fn counts_grid(buf: &mut Buffer, area: Rect, available: u16, model: Model, theme: &Theme) -> u16 {
+fn draw_counts_grid(buf: &mut Buffer, area: Rect, available_rows: u16, model: Model, theme: &Theme) -> u16 {
     let c = model.ledger.counts();
     let mut cells = vec![
         ("tried", c.tried, Style::new()),
@@ -113,7 +113,7 @@ fn counts_grid(buf: &mut Buffer, area: Rect, available: u16, model: Model, theme
     ];
     let across = if area.width >= 66 { 3 } else { (area.width / 22).clamp(1, 2) };
     let rows = |cells: usize| (cells as u16).div_ceil(across);
-    if rows(cells.len()) > available {
+    if rows(cells.len()) > available_rows {
         cells.retain(|(word, n, _)| *n > 0 || *word == "tried");
     }
     let (width, rows) = (area.width / across, rows(cells.len()));
@@ -122,20 +122,20 @@ fn counts_grid(buf: &mut Buffer, area: Rect, available: u16, model: Model, theme
         let (column, line) = if across == 3 { (i % 3, i / 3) } else { (i / rows, i % rows) };
         let x = area.x + column * width;
         let style = if n > 0 { style } else { theme.dim };
-        let number = metrics::count(n);
+        let number = metrics::format_count(n);
         let at = (x + width.saturating_sub(3)).saturating_sub(number.len() as u16).max(x + 10);
-        put(buf, area, x, area.y + line, word, style);
-        put(buf, area, at, area.y + line, &number, style);
+        draw_text_at(buf, area, x, area.y + line, word, style);
+        draw_text_at(buf, area, at, area.y + line, &number, style);
     }
     rows
 }
 
 /// Losses first, then whether a durability guarantee was broken.
-fn verdict(model: Model, v: &Verification, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+fn verdict_lines(model: Model, v: &Verification, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let (aside, losses): (Vec<_>, Vec<_>) =
-        v.parts().into_iter().filter(|_| v.evaluated).partition(|(weight, _)| *weight == LossSeverity::Info);
+        v.loss_phrases().into_iter().filter(|_| v.evaluated).partition(|(weight, _)| *weight == LossSeverity::Info);
     // The end may be cut off: where the verdict is out of date, its time comes first.
-    let (clock, before) = (v.at.clock(), outdated_by(model, v));
+    let (clock, before) = (v.at.format_elapsed(), why_verdict_is_stale(model, v));
     // With two primaries, too: what only one of them has grows with every write.
     let first = match &before {
         Some(before) => format!("Read at {clock}, {before}: "),
@@ -144,7 +144,7 @@ fn verdict(model: Model, v: &Verification, width: usize, theme: &Theme) -> Vec<L
     };
     let time_first = !first.is_empty();
     let mut spans = vec![Span::styled(first, theme.warn)];
-    spans.extend(coloured(losses, theme));
+    spans.extend(spans_by_severity(losses, theme));
     let (sign, style) = match v.verdict {
         Verdict::Sound if v.is_healthy() => ("✔", theme.badge_good),
         Verdict::Sound => ("▲", theme.badge_warn),
@@ -154,24 +154,25 @@ fn verdict(model: Model, v: &Verification, width: usize, theme: &Theme) -> Vec<L
     let (guarantees, why) = v.guarantee_status();
     spans.extend([widgets::badge(&format!("{sign} {guarantees}"), style), Span::raw(" ")]);
     spans.extend(why.map(|why| span!(theme.warn; "{}. ", capitalize(&why))));
-    spans.extend(coloured(aside, theme));
+    spans.extend(spans_by_severity(aside, theme));
     if !time_first {
         spans.push(span!(theme.dim; "read at {clock}"));
     }
     let missing = |weight| if weight == LossSeverity::Missing { theme.warn } else { theme.dim };
-    spans.extend(v.by_node().map(|(weight, text)| Span::styled(format!(" · {text}"), missing(weight))));
+    spans
+        .extend(v.describe_writes_per_node().map(|(weight, text)| Span::styled(format!(" · {text}"), missing(weight))));
     prose::wrap_spans(&spans, width, 0)
 }
 
 /// What has made the verdict stale, if anything.
-fn outdated_by(model: Model, v: &Verification) -> Option<String> {
+fn why_verdict_is_stale(model: Model, v: &Verification) -> Option<String> {
     let later = model.timelines.last().filter(|timeline| timeline.at > v.at);
-    let fenced = !v.sides.is_empty() && model.rivals().next().is_none();
+    let fenced = !v.sides.is_empty() && model.rival_primaries().next().is_none();
     let failover = later.map(|timeline| format!("before {} took over", timeline.node));
     failover.or_else(|| fenced.then(|| "while two primaries ran".to_owned()))
 }
 
-fn coloured(parts: Vec<(LossSeverity, String)>, theme: &Theme) -> Vec<Span<'static>> {
+fn spans_by_severity(parts: Vec<(LossSeverity, String)>, theme: &Theme) -> Vec<Span<'static>> {
     let style = |weight| match weight {
         LossSeverity::Intact => theme.good,
         LossSeverity::Missing => theme.warn,

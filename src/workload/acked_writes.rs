@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
-use crate::model::{WriteId, locked};
+use crate::model::{WriteId, lock_ignoring_poison};
 
 /// How many acknowledgements are kept for each client. Above that, every second one of the older half is dropped, but never the first.
 const MAX_ACKS_PER_CLIENT: usize = 1_024;
@@ -36,7 +36,7 @@ struct ClientAcks {
 
 impl ClientAcks {
     /// How many were acknowledged up to `seq`. No write between two that are kept is assumed to have failed.
-    fn up_to(&self, seq: u64) -> u64 {
+    fn acked_count_up_to(&self, seq: u64) -> u64 {
         let after = self.acked.partition_point(|one| one.seq <= seq);
         let next = self.acked.get(after).map_or(u64::MAX, |first| first.count - 1);
         self.acked[..after].last().map_or(0, |one| (one.count + seq - one.seq).min(next))
@@ -50,12 +50,12 @@ pub struct AckedWrites {
 }
 
 impl AckedWrites {
-    fn clients(&self) -> MutexGuard<'_, BTreeMap<u32, ClientAcks>> {
-        locked(&self.clients)
+    fn lock_clients(&self) -> MutexGuard<'_, BTreeMap<u32, ClientAcks>> {
+        lock_ignoring_poison(&self.clients)
     }
 
     pub(super) fn record_ack(&self, id: WriteId) {
-        let mut clients = self.clients();
+        let mut clients = self.lock_clients();
         let known = &mut clients.entry(id.client).or_default().acked;
         if known.len() == MAX_ACKS_PER_CLIENT {
             let mut index = 0..;
@@ -67,53 +67,59 @@ impl AckedWrites {
 
     /// A client's connection has ended: its server may have failed, and the next one may lack some of its writes.
     pub(super) fn mark_in_doubt(&self, client: u32) {
-        if let Some(written) = self.clients().get_mut(&client) {
+        if let Some(written) = self.lock_clients().get_mut(&client) {
             written.in_doubt = true;
         }
     }
 
     /// The client's server has its writes before `first` only up to `newest`. The others are lost: no read can show them.
-    pub(super) fn resolve_doubt(&self, client: u32, newest: u64, first: u64) {
-        let mut clients = self.clients();
+    pub(super) fn resolve_doubt(&self, client: u32, newest_present_seq: u64, session_first_seq: u64) {
+        let mut clients = self.lock_clients();
         let Some(written) = clients.get_mut(&client) else { return };
         written.in_doubt = false;
-        if newest + 1 >= first {
+        if newest_present_seq + 1 >= session_first_seq {
             return;
         }
-        written.lost_range = (newest, first);
-        let lost = written.up_to(first - 1) - written.up_to(newest);
-        written.acked.retain(|one| one.seq <= newest || one.seq >= first);
-        written.acked.iter_mut().filter(|one| one.seq >= first).for_each(|one| one.count -= lost);
+        written.lost_range = (newest_present_seq, session_first_seq);
+        let lost = written.acked_count_up_to(session_first_seq - 1) - written.acked_count_up_to(newest_present_seq);
+        written.acked.retain(|one| one.seq <= newest_present_seq || one.seq >= session_first_seq);
+        written.acked.iter_mut().filter(|one| one.seq >= session_first_seq).for_each(|one| one.count -= lost);
     }
 
     /// Whether a client's write that a reader has seen surely still exists.
-    pub(super) fn still_exists(&self, client: u32, seq: u64) -> bool {
+    pub(super) fn write_surely_exists(&self, client: u32, seq: u64) -> bool {
         let is_lost = |written: &ClientAcks| (written.lost_range.0 + 1..written.lost_range.1).contains(&seq);
-        self.clients().get(&client).is_none_or(|written| !written.in_doubt && !is_lost(written))
+        self.lock_clients().get(&client).is_none_or(|written| !written.in_doubt && !is_lost(written))
     }
 
     pub(super) fn remove_client(&self, client: u32) {
-        self.clients().remove(&client);
+        self.lock_clients().remove(&client);
     }
 
     /// The newest acknowledged write of one client, chosen by its position among the writing clients (from 0, wrapping around).
-    pub(super) fn newest(&self, number: usize) -> Option<(u32, AckRecord)> {
-        let clients = self.clients();
-        let (client, written) = clients.iter().nth(number.checked_rem(clients.len())?)?;
+    pub(super) fn newest_ack_of_nth_client(&self, position: usize) -> Option<(u32, AckRecord)> {
+        let clients = self.lock_clients();
+        let (client, written) = clients.iter().nth(position.checked_rem(clients.len())?)?;
         Some((*client, *written.acked.last()?))
     }
 
     /// What a read lacks whose last write is `shown` and which began when `newest` was the newest. None if some of that may be lost.
-    pub(super) fn missing(&self, client: u32, shown: u64, newest: u64) -> Option<MissingWrites> {
-        let clients = self.clients();
+    pub(super) fn writes_missing_from_read(
+        &self,
+        client: u32,
+        shown_seq: u64,
+        newest_acked_seq: u64,
+    ) -> Option<MissingWrites> {
+        let clients = self.lock_clients();
         let Some(written) = clients.get(&client) else { return Some(MissingWrites::default()) };
         let known = &written.acked;
-        let after = known.partition_point(|one| one.seq <= shown);
-        let newest = known.partition_point(|one| one.seq <= newest);
+        let after = known.partition_point(|one| one.seq <= shown_seq);
+        let newest = known.partition_point(|one| one.seq <= newest_acked_seq);
         let Some((first, last)) = known.get(after).zip(known[..newest].last()).filter(|_| after < newest) else {
             return Some(MissingWrites::default());
         };
-        let missing = MissingWrites { writes: last.count - written.up_to(shown), since: Some(first.at) };
+        let missing =
+            MissingWrites { writes: last.count - written.acked_count_up_to(shown_seq), since: Some(first.at) };
         (!written.in_doubt).then_some(missing)
     }
 }
@@ -125,17 +131,17 @@ mod tests {
     #[test]
     fn missing_counts_acks_after_the_last_visible_write() {
         let acked = AckedWrites::default();
-        assert_eq!(acked.newest(0), None);
+        assert_eq!(acked.newest_ack_of_nth_client(0), None);
         // 4 failed: it doesn't exist, so no read misses it.
         for seq in [2, 3, 5, 6] {
             acked.record_ack(WriteId { client: 1, seq });
         }
         acked.record_ack(WriteId { client: 7, seq: 1 });
-        let (client, newest) = acked.newest(2).unwrap();
+        let (client, newest) = acked.newest_ack_of_nth_client(2).unwrap();
         assert_eq!((client, newest.seq), (1, 6));
-        let writes = |shown, newest| acked.missing(1, shown, newest).unwrap().writes;
+        let writes = |shown, newest| acked.writes_missing_from_read(1, shown, newest).unwrap().writes;
         assert_eq!((writes(6, 6), writes(3, 6), writes(3, 5), writes(0, 6), writes(9, 6)), (0, 2, 1, 4, 0));
-        let since = |shown| acked.missing(1, shown, 6).unwrap().since;
+        let since = |shown| acked.writes_missing_from_read(1, shown, 6).unwrap().since;
         assert!(since(6).is_none() && since(3).is_some());
         for seq in 7..=10_000 {
             acked.record_ack(WriteId { client: 1, seq });
@@ -146,9 +152,9 @@ mod tests {
                 "{shown}: one that failed far back may be taken for another"
             );
         }
-        assert!(acked.clients()[&1].acked.len() <= MAX_ACKS_PER_CLIENT);
+        assert!(acked.lock_clients()[&1].acked.len() <= MAX_ACKS_PER_CLIENT);
         acked.remove_client(1);
-        assert_eq!(acked.newest(0).unwrap().0, 7);
+        assert_eq!(acked.newest_ack_of_nth_client(0).unwrap().0, 7);
     }
 
     /// A failover from a primary that had 20 writes to one that has 12. The client continues with 21.
@@ -157,7 +163,7 @@ mod tests {
         let acked = AckedWrites::default();
         let write =
             |seqs: std::ops::RangeInclusive<u64>| seqs.for_each(|seq| acked.record_ack(WriteId { client: 1, seq }));
-        let lacks = |shown, newest| acked.missing(1, shown, newest).map(|missing| missing.writes);
+        let lacks = |shown, newest| acked.writes_missing_from_read(1, shown, newest).map(|missing| missing.writes);
         write(1..=20);
         assert_eq!((lacks(12, 20), lacks(20, 20)), (Some(8), Some(0)));
         acked.mark_in_doubt(1);
@@ -165,10 +171,10 @@ mod tests {
         write(21..=22);
         acked.resolve_doubt(1, 12, 21);
         assert_eq!((lacks(12, 20), lacks(12, 22), lacks(10, 22), lacks(21, 22)), (Some(0), Some(2), Some(4), Some(1)));
-        assert_eq!([12, 13, 20, 21].map(|seq| acked.still_exists(1, seq)), [true, false, false, true]);
+        assert_eq!([12, 13, 20, 21].map(|seq| acked.write_surely_exists(1, seq)), [true, false, false, true]);
         // A connection that ended, and nothing is missing.
         acked.mark_in_doubt(1);
         acked.resolve_doubt(1, 22, 23);
-        assert_eq!((lacks(12, 22), acked.still_exists(1, 20)), (Some(2), false));
+        assert_eq!((lacks(12, 22), acked.write_surely_exists(1, 20)), (Some(2), false));
     }
 }

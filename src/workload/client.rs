@@ -87,8 +87,8 @@ impl WriterClient {
             let end = match self.log_in(target, &plan, &until).await {
                 Ok(mut session) => {
                     backoff = BACKOFF_MIN;
-                    self.shared.pending.connected(self.number, target);
-                    let end = self.work(&mut session).await;
+                    self.shared.pending.record_connected(self.number, target);
+                    let end = self.write_until_session_ends(&mut session).await;
                     self.shared.acked.mark_in_doubt(self.number);
                     end
                 }
@@ -114,7 +114,7 @@ impl WriterClient {
         &self,
         target: SocketAddr,
         plan: &WriterConfig,
-        until: &CancellationToken,
+        target_changed: &CancellationToken,
     ) -> Result<WriterSession, SessionEnd> {
         let &WriterConfig { level, payload_bytes: payload, mix, .. } = plan;
         self.shared.pending.state(self.number, ClientState::Connecting);
@@ -127,34 +127,37 @@ impl WriterClient {
         };
         let done = tokio::select! {
             done = timeout(LOGIN_TIMEOUT, work) => done,
-            () = until.cancelled() => return Err(SessionEnd::Cancelled),
+            () = target_changed.cancelled() => return Err(SessionEnd::Cancelled),
         };
         let (wire, insert) = done
             .map_err(|_| SessionEnd::Lost(format!("no answer to the log-in within {} s", LOGIN_TIMEOUT.as_secs())))??;
-        let cancelled = Box::pin(until.clone().cancelled_owned());
+        let cancelled = Box::pin(target_changed.clone().cancelled_owned());
         let first = (self.seq > 0).then_some(self.seq + 1);
-        Ok(WriterSession { wire, insert, level, payload, mix, first, cancelled, until: until.clone() })
+        Ok(WriterSession { wire, insert, level, payload, mix, first, cancelled, until: target_changed.clone() })
     }
 
     /// Writes until the session ends, or the client.
-    async fn work(&mut self, session: &mut WriterSession) -> Result<(), SessionEnd> {
+    async fn write_until_session_ends(&mut self, session: &mut WriterSession) -> Result<(), SessionEnd> {
         let mut plan = self.assignment.borrow().plan.clone();
         while !self.should_stop() {
             if self.assignment.has_changed().unwrap_or(true) {
                 plan = self.assignment.borrow_and_update().plan.clone();
                 self.apply_plan(session, &plan).await?;
             }
-            let permit = self.shared.pace.permit(&plan, &self.shared.burst, Instant::now);
+            let permit = self.shared.pace.next_write_permit(&plan, &self.shared.burst, Instant::now);
             let is_time = match permit {
                 Permit::Now => true,
-                Permit::At(slot) => self.wait(session, Some(slot)).await?,
-                Permit::Idle => self.wait(session, session.first.map(|_| Instant::now() + RECHECK_INTERVAL)).await?,
+                Permit::At(slot) => self.wait_for_deadline_or_plan(session, Some(slot)).await?,
+                Permit::Idle => {
+                    self.wait_for_deadline_or_plan(session, session.first.map(|_| Instant::now() + RECHECK_INTERVAL))
+                        .await?
+                }
             };
             if !is_time {
                 continue;
             }
             if permit != Permit::Idle {
-                self.write(session).await?;
+                self.write_one_row(session).await?;
             }
             // Not before the first write: a failover's downtime lasts until that is acknowledged.
             self.check_earlier_writes(session).await?;
@@ -168,7 +171,7 @@ impl WriterClient {
         let newest = tokio::select! {
             biased;
             () = &mut session.cancelled => return Err(SessionEnd::Cancelled),
-            newest = session.wire.newest_before(self.number, first) => newest,
+            newest = session.wire.newest_seq_before(self.number, first) => newest,
         };
         if let Some(newest) = newest? {
             self.shared.acked.resolve_doubt(self.number, newest, first);
@@ -199,9 +202,9 @@ impl WriterClient {
         Ok(())
     }
 
-    async fn write(&mut self, session: &mut WriterSession) -> Result<(), SessionEnd> {
+    async fn write_one_row(&mut self, session: &mut WriterSession) -> Result<(), SessionEnd> {
         let id = WriteId { client: self.number, seq: self.seq + 1 };
-        while !self.shared.pending.record_attempt(id, Instant::now()) {
+        while !self.shared.pending.try_record_attempt(id, Instant::now()) {
             // The lab isn't consuming the recorded writes. Only a flush frees capacity, and it wakes all waiters.
             tokio::select! {
                 () = self.shared.pending.has_capacity.notified() => {}
@@ -211,7 +214,7 @@ impl WriterClient {
         self.seq = id.seq;
         let mut classifier = Classifier::default();
         let exchange = async {
-            session.wire.send(session.insert.with_seq(id.seq)).await?;
+            session.wire.send(session.insert.message_for_seq(id.seq)).await?;
             session.wire.read_outcome(&mut classifier).await
         };
         let answer = tokio::select! {
@@ -225,8 +228,8 @@ impl WriterClient {
                     .then(|| SessionEnd::Lost("an unexpected response to a write".to_owned()));
                 (outcome, end)
             }
-            Some(Err(error)) => (classifier.closed(), Some(error.into())),
-            None => (classifier.closed(), Some(SessionEnd::Cancelled)),
+            Some(Err(error)) => (classifier.outcome_after_disconnect(), Some(error.into())),
+            None => (classifier.outcome_after_disconnect(), Some(SessionEnd::Cancelled)),
         };
         let message = outcome.diagnostic.map(|message| message.to_string());
         self.shared.pending.record_outcome(id, outcome.ack, message.clone(), Instant::now());
@@ -240,13 +243,19 @@ impl WriterClient {
         match (end, outcome.ack) {
             (Some(SessionEnd::Lost(why)), _) => Err(SessionEnd::Lost(message.unwrap_or(why))),
             (Some(end), _) => Err(end),
-            (None, Ack::Failed) => self.wait(session, Some(Instant::now() + FAILURE_DELAY)).await.map(drop),
+            (None, Ack::Failed) => {
+                self.wait_for_deadline_or_plan(session, Some(Instant::now() + FAILURE_DELAY)).await.map(drop)
+            }
             (None, _) => Ok(()),
         }
     }
 
     /// Waits for a new plan (false), or until `time` (true). An end of the connection or a change of target ends the session.
-    async fn wait(&mut self, session: &mut WriterSession, time: Option<Instant>) -> Result<bool, SessionEnd> {
+    async fn wait_for_deadline_or_plan(
+        &mut self,
+        session: &mut WriterSession,
+        deadline: Option<Instant>,
+    ) -> Result<bool, SessionEnd> {
         tokio::select! {
             biased;
             () = &mut session.cancelled => Err(SessionEnd::Cancelled),
@@ -254,8 +263,8 @@ impl WriterClient {
                 self.assignment.mark_changed();
                 changed.map(|()| false).map_err(|_| SessionEnd::Cancelled)
             }
-            error = session.wire.ended() => Err(error.into()),
-            Some(()) = OptionFuture::from(time.map(|time| sleep_until(time.into()))) => Ok(true),
+            error = session.wire.wait_for_disconnect() => Err(error.into()),
+            Some(()) = OptionFuture::from(deadline.map(|time| sleep_until(time.into()))) => Ok(true),
         }
     }
 }
@@ -286,7 +295,7 @@ mod tests {
             assert_ne!(server.read(&mut [0; 4096]).await.unwrap(), 0, "it asks in one piece");
             server.write_all(answer).await.unwrap();
         }
-        while shared.pending.counts(Some(target)).0 == 0 {
+        while shared.pending.connected_and_in_flight(Some(target)).0 == 0 {
             tokio::task::yield_now().await;
         }
         server
@@ -302,7 +311,7 @@ mod tests {
         let mut server = connect_mock_server(&shared).await;
         assert_ne!(server.read(&mut [0; 4096]).await.unwrap(), 0);
         let tried = vec![IdRange { client: 1, first: 1, last: 1 }];
-        let (events, _) = shared.pending.take(Instant::now());
+        let (events, _) = shared.pending.take_events_and_more_due(Instant::now());
         assert!(events.contains(&WriterEvent::PendingWrites { tried, completed: Vec::new() }), "{events:?}");
     }
 
@@ -311,7 +320,7 @@ mod tests {
     async fn write_that_cannot_be_recorded_is_not_sent() {
         let shared = shared();
         let mut seq = 0;
-        while shared.pending.record_attempt(WriteId { client: 2, seq }, Instant::now()) {
+        while shared.pending.try_record_attempt(WriteId { client: 2, seq }, Instant::now()) {
             shared.pending.record_outcome(
                 WriteId { client: 2, seq },
                 [Ack::Acked, Ack::Failed][seq as usize % 2],

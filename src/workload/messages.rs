@@ -13,7 +13,7 @@ use crate::model::lab::messages::{self, InFlight, Msg, WriterPulse};
 use crate::model::work::ledger::Ack;
 use crate::model::work::readers::{ReadPulse, ReadTargets};
 use crate::model::{NodeName, WriteId};
-use crate::observe::every;
+use crate::observe::skipping_interval;
 use crate::workload::{ClientState, Latency, ReadPlan, WriterConfig, WriterEvent};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
@@ -32,21 +32,28 @@ pub fn plan(plan: &messages::WriterPlan, target: Option<SocketAddr>) -> WriterCo
 }
 
 /// The model's plan for readers, with the servers' current addresses.
-pub fn read_plan(
-    orders: &ReadTargets,
+pub fn build_read_plan(
+    targets: &ReadTargets,
     servers: Vec<(NodeName, SocketAddr)>,
-    written_at: Option<SocketAddr>,
+    write_address: Option<SocketAddr>,
 ) -> ReadPlan {
-    let ReadTargets { generation: asked, clients, per_second, sticky, .. } = orders;
-    ReadPlan { asked: *asked, clients: *clients, rate: per_second.map(f64::from), servers, sticky: *sticky, written_at }
+    let ReadTargets { generation: asked, clients, per_second, sticky, .. } = targets;
+    ReadPlan {
+        asked: *asked,
+        clients: *clients,
+        rate: per_second.map(f64::from),
+        servers,
+        sticky: *sticky,
+        written_at: write_address,
+    }
 }
 
 /// Starts forwarding a group's read metrics to the lab. The task ends with the readers or with the lab.
-pub fn forward_reads(out: mpsc::Sender<Msg>, group: usize) -> (mpsc::Sender<ReadPulse>, JoinHandle<()>) {
+pub fn spawn_read_metrics_forwarder(out: mpsc::Sender<Msg>, group: usize) -> (mpsc::Sender<ReadPulse>, JoinHandle<()>) {
     let (sender, mut receiver) = mpsc::channel(CHANNEL_CAPACITY);
     let task = tokio::spawn(async move {
         while let Some(pulse) = receiver.recv().await {
-            if out.send(of_group(group, Msg::Reads(pulse))).await.is_err() {
+            if out.send(tag_with_group(group, Msg::Reads(pulse))).await.is_err() {
                 return;
             }
         }
@@ -54,31 +61,35 @@ pub fn forward_reads(out: mpsc::Sender<Msg>, group: usize) -> (mpsc::Sender<Read
     (sender, task)
 }
 
-fn of_group(group: usize, msg: Msg) -> Msg {
+fn tag_with_group(group: usize, msg: Msg) -> Msg {
     if group == 0 { msg } else { Msg::Of(group, Box::new(msg)) }
 }
 
 /// Starts forwarding a group's write events to the lab. The task ends when all are forwarded, or with the lab.
-pub fn forward(out: mpsc::Sender<Msg>, group: usize) -> (mpsc::Sender<WriterEvent>, JoinHandle<()>) {
+pub fn spawn_write_event_forwarder(
+    out: mpsc::Sender<Msg>,
+    group: usize,
+) -> (mpsc::Sender<WriterEvent>, JoinHandle<()>) {
     let (events, receiver) = mpsc::channel(CHANNEL_CAPACITY);
     (events, tokio::spawn(forward_events(receiver, out, group)))
 }
 
 async fn forward_events(mut receiver: mpsc::Receiver<WriterEvent>, out: mpsc::Sender<Msg>, group: usize) {
-    let (mut metrics, mut clock, mut since) = (WriterMetrics::default(), every(REPORT_INTERVAL), Instant::now());
+    let (mut metrics, mut clock, mut since) =
+        (WriterMetrics::default(), skipping_interval(REPORT_INTERVAL), Instant::now());
     loop {
         let messages = tokio::select! {
             event = receiver.recv() => match event {
-                Some(event) => metrics.record(event),
+                Some(event) => metrics.record_event(event),
                 None => return,
             },
             _ = clock.tick() => {
                 let interval = std::mem::replace(&mut since, Instant::now()).elapsed();
-                vec![Msg::Pulse(metrics.pulse(interval))]
+                vec![Msg::Pulse(metrics.take_periodic_report(interval))]
             }
         };
         for msg in messages {
-            if out.send(of_group(group, msg)).await.is_err() {
+            if out.send(tag_with_group(group, msg)).await.is_err() {
                 return;
             }
         }
@@ -96,7 +107,7 @@ struct WriterMetrics {
 
 impl WriterMetrics {
     /// Consumes an event. Returns the messages that must not wait for the next report.
-    fn record(&mut self, event: WriterEvent) -> Vec<Msg> {
+    fn record_event(&mut self, event: WriterEvent) -> Vec<Msg> {
         match event {
             WriterEvent::PendingWrites { tried, completed } => {
                 let acked = completed.iter().filter(|(_, ack)| matches!(ack, Ack::Acked | Ack::AckedWithWarning));
@@ -118,7 +129,7 @@ impl WriterMetrics {
         Vec::new()
     }
 
-    fn pulse(&mut self, interval: Duration) -> WriterPulse {
+    fn take_periodic_report(&mut self, interval: Duration) -> WriterPulse {
         let refused = self.clients.values().find_map(|s| match s {
             ClientState::Refused(why) => Some(why.clone()),
             _ => None,

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use super::WriterConfig;
-use crate::model::locked;
+use crate::model::lock_ignoring_poison;
 
 /// The maximum schedule lag that is caught up. The rest is dropped, so there is no burst after a stall.
 const MAX_CATCH_UP: Duration = Duration::from_millis(50);
@@ -15,11 +15,11 @@ const MAX_CATCH_UP: Duration = Duration::from_millis(50);
 pub(super) struct BurstCounter(AtomicU64);
 
 impl BurstCounter {
-    pub(super) fn add(&self, count: u64) {
+    pub(super) fn add_writes(&self, count: u64) {
         self.0.fetch_add(count, Ordering::Relaxed);
     }
 
-    fn take(&self) -> bool {
+    fn try_take_one(&self) -> bool {
         self.is_pending() && self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1)).is_ok()
     }
 
@@ -48,15 +48,20 @@ impl RateLimiter {
     }
 
     /// Restarts the schedule after a plan change: slots were already handed out.
-    pub(super) fn restart(&self, now: Instant) {
-        *locked(&self.next) = now;
+    pub(super) fn restart_schedule(&self, now: Instant) {
+        *lock_ignoring_poison(&self.next) = now;
     }
 
-    pub(super) fn permit(&self, plan: &WriterConfig, extra: &BurstCounter, clock: impl FnOnce() -> Instant) -> Permit {
+    pub(super) fn next_write_permit(
+        &self,
+        plan: &WriterConfig,
+        burst: &BurstCounter,
+        clock: impl FnOnce() -> Instant,
+    ) -> Permit {
         if plan.held {
             return Permit::Idle;
         }
-        if extra.take() {
+        if burst.try_take_one() {
             return Permit::Now;
         }
         match plan.rate {
@@ -64,16 +69,16 @@ impl RateLimiter {
             None => Permit::Now,
             Some(rate) if rate > 0.0 => {
                 let now = clock();
-                let slot = self.slot(rate, now);
+                let slot = self.reserve_next_write_time(rate, now);
                 if slot <= now { Permit::Now } else { Permit::At(slot) }
             }
             Some(_) => Permit::Idle,
         }
     }
 
-    pub(super) fn slot(&self, rate: f64, now: Instant) -> Instant {
+    pub(super) fn reserve_next_write_time(&self, rate: f64, now: Instant) -> Instant {
         let gap = Duration::try_from_secs_f64(1.0 / rate).unwrap_or(Duration::from_hours(1));
-        let mut next = locked(&self.next);
+        let mut next = lock_ignoring_poison(&self.next);
         let earliest = now.checked_sub(MAX_CATCH_UP.max(gap)).unwrap_or(now);
         let slot = (*next).max(earliest);
         *next = slot + gap;
@@ -95,7 +100,7 @@ mod tests {
         let (pace, extra) = (RateLimiter::new(start), BurstCounter::default());
         let (mut now, mut writes) = (start, 0);
         while now < start + span {
-            if let Permit::At(slot) = pace.permit(&plan(Some(rate)), &extra, || now) {
+            if let Permit::At(slot) = pace.next_write_permit(&plan(Some(rate)), &extra, || now) {
                 now = slot + late;
             }
             now += busy;
@@ -119,8 +124,9 @@ mod tests {
         let start = Instant::now();
         let (pace, extra) = (RateLimiter::new(start), BurstCounter::default());
         let later = start + Duration::from_mins(1);
-        let flood =
-            (0..10_000).take_while(|_| pace.permit(&plan(Some(1_000.0)), &extra, || later) == Permit::Now).count();
+        let flood = (0..10_000)
+            .take_while(|_| pace.next_write_permit(&plan(Some(1_000.0)), &extra, || later) == Permit::Now)
+            .count();
         assert!(flood <= 52, "{flood}");
     }
 
@@ -128,15 +134,15 @@ mod tests {
     fn pause_allows_burst_writes_but_hold_does_not() {
         let (pace, extra) = (RateLimiter::new(Instant::now()), BurstCounter::default());
         let paused = WriterConfig { paused: true, ..plan(None) };
-        extra.add(2);
-        let got: Vec<_> = (0..3).map(|_| pace.permit(&paused, &extra, Instant::now)).collect();
+        extra.add_writes(2);
+        let got: Vec<_> = (0..3).map(|_| pace.next_write_permit(&paused, &extra, Instant::now)).collect();
         assert_eq!(got, [Permit::Now, Permit::Now, Permit::Idle]);
-        extra.add(1);
+        extra.add_writes(1);
         let held = WriterConfig { held: true, ..plan(None) };
-        assert_eq!(pace.permit(&held, &extra, Instant::now), Permit::Idle, "not even these");
-        assert_eq!(pace.permit(&paused, &extra, Instant::now), Permit::Now, "they are written later");
-        assert_eq!(pace.permit(&plan(None), &extra, Instant::now), Permit::Now);
-        assert_eq!(pace.permit(&WriterConfig::default(), &extra, Instant::now), Permit::Idle, "no clients");
-        assert_eq!(pace.permit(&plan(Some(0.0)), &extra, Instant::now), Permit::Idle);
+        assert_eq!(pace.next_write_permit(&held, &extra, Instant::now), Permit::Idle, "not even these");
+        assert_eq!(pace.next_write_permit(&paused, &extra, Instant::now), Permit::Now, "they are written later");
+        assert_eq!(pace.next_write_permit(&plan(None), &extra, Instant::now), Permit::Now);
+        assert_eq!(pace.next_write_permit(&WriterConfig::default(), &extra, Instant::now), Permit::Idle, "no clients");
+        assert_eq!(pace.next_write_permit(&plan(Some(0.0)), &extra, Instant::now), Permit::Idle);
     }
 }

@@ -9,7 +9,7 @@ use hdrhistogram::Histogram;
 use tokio::sync::Notify;
 
 use crate::model::work::ledger::{Ack, IdRange};
-use crate::model::{WriteId, locked};
+use crate::model::{WriteId, lock_ignoring_poison};
 use crate::workload::{ClientState, WriterEvent};
 
 /// Clients stop at this many entries: the lab isn't consuming them.
@@ -97,33 +97,33 @@ impl PendingWrites {
         Self { batch: Mutex::new(batch), has_data: Notify::new(), has_capacity: Notify::new(), first: Notify::new() }
     }
 
-    fn batch(&self) -> MutexGuard<'_, WriteBatch> {
-        locked(&self.batch)
+    fn lock_batch(&self) -> MutexGuard<'_, WriteBatch> {
+        lock_ignoring_poison(&self.batch)
     }
 
     /// Records a write that is about to go out. False: the batch is full and nothing was recorded; wait for `has_capacity`.
-    pub(super) fn record_attempt(&self, id: WriteId, now: Instant) -> bool {
-        let mut batch = self.batch();
+    pub(super) fn try_record_attempt(&self, id: WriteId, now: Instant) -> bool {
+        let mut batch = self.lock_batch();
         if batch.tried.len() + batch.completed.len() >= MAX_ENTRIES {
             return false;
         }
         batch.record_attempt(id, now);
-        self.wake(&mut batch);
+        self.mark_dirty_and_notify(&mut batch);
         true
     }
 
     pub(super) fn record_outcome(&self, id: WriteId, ack: Ack, message: Option<String>, now: Instant) {
-        let mut batch = self.batch();
+        let mut batch = self.lock_batch();
         batch.record_outcome(id, ack, now);
         if message.is_some() {
             batch.last_message = message;
         }
-        self.wake(&mut batch);
+        self.mark_dirty_and_notify(&mut batch);
     }
 
     /// The current target has acknowledged a write. Call it after [`Self::record_outcome`].
     pub(super) fn record_target_ack(&self) {
-        let mut batch = self.batch();
+        let mut batch = self.lock_batch();
         if let Some(target) = batch.awaited.take() {
             batch.first = Some(target);
             self.first.notify_one();
@@ -132,27 +132,27 @@ impl PendingWrites {
 
     /// The target has changed: its first acknowledged write is awaited.
     pub(super) fn set_target(&self, target: &str) {
-        self.batch().awaited = (!target.is_empty()).then(|| target.to_owned());
+        self.lock_batch().awaited = (!target.is_empty()).then(|| target.to_owned());
     }
 
     pub(super) fn state(&self, client: u32, state: ClientState) {
-        let mut batch = self.batch();
+        let mut batch = self.lock_batch();
         batch.connected.remove(&client);
         batch.states.insert(client, state);
-        self.wake(&mut batch);
+        self.mark_dirty_and_notify(&mut batch);
     }
 
-    pub(super) fn connected(&self, client: u32, at: SocketAddr) {
+    pub(super) fn record_connected(&self, client: u32, address: SocketAddr) {
         self.state(client, ClientState::Connected);
-        self.batch().connected.insert(client, at);
+        self.lock_batch().connected.insert(client, address);
     }
 
-    pub(super) fn counts(&self, at: Option<SocketAddr>) -> (usize, usize) {
-        let batch = self.batch();
-        (batch.connected.values().filter(|there| Some(**there) == at).count(), batch.in_flight)
+    pub(super) fn connected_and_in_flight(&self, address: Option<SocketAddr>) -> (usize, usize) {
+        let batch = self.lock_batch();
+        (batch.connected.values().filter(|there| Some(**there) == address).count(), batch.in_flight)
     }
 
-    fn wake(&self, batch: &mut WriteBatch) {
+    fn mark_dirty_and_notify(&self, batch: &mut WriteBatch) {
         if !batch.dirty {
             batch.dirty = true;
             self.has_data.notify_one();
@@ -160,20 +160,20 @@ impl PendingWrites {
     }
 
     /// Takes everything that is due. True: more will be due later, even without new records.
-    pub(super) fn take(&self, now: Instant) -> (Vec<WriterEvent>, bool) {
-        let mut batch = self.batch();
-        let events = batch.take(now);
+    pub(super) fn take_events_and_more_due(&self, now: Instant) -> (Vec<WriterEvent>, bool) {
+        let mut batch = self.lock_batch();
+        let events = batch.take_due_events(now);
         self.has_capacity.notify_waiters();
         (events, batch.in_flight > 0 || batch.reported_waiting || batch.reported_latency || !batch.latency.is_empty())
     }
 }
 
-fn range_of(id: WriteId) -> IdRange {
+fn single_write_range(id: WriteId) -> IdRange {
     IdRange { client: id.client, first: id.seq, last: id.seq }
 }
 
 impl WriteBatch {
-    fn slot(&mut self, client: u32) -> &mut ClientSlot {
+    fn client_slot_mut(&mut self, client: u32) -> &mut ClientSlot {
         let at = (client - self.first_client) as usize;
         if at >= self.slots.len() {
             self.slots.resize(at + 1, ClientSlot::default());
@@ -188,19 +188,19 @@ impl WriteBatch {
 
     fn record_attempt(&mut self, id: WriteId, now: Instant) {
         let fresh = self.tried.len();
-        let slot = self.slot(id.client);
+        let slot = self.client_slot_mut(id.client);
         slot.in_flight = Some((id.seq, now));
         let at = *slot.tried.get_or_insert(fresh);
         self.in_flight += 1;
         match self.tried.get_mut(at) {
             Some(range) => range.last = id.seq,
-            None => self.tried.push(range_of(id)),
+            None => self.tried.push(single_write_range(id)),
         }
     }
 
     fn record_outcome(&mut self, id: WriteId, ack: Ack, now: Instant) {
         let fresh = self.completed.len();
-        let slot = self.slot(id.client);
+        let slot = self.client_slot_mut(id.client);
         let started = slot.in_flight.take();
         let known = slot.completed;
         self.in_flight -= usize::from(started.is_some());
@@ -210,13 +210,13 @@ impl WriteBatch {
         match known.and_then(|at| self.completed.get_mut(at)) {
             Some((range, class)) if *class == ack && range.last + 1 == id.seq => range.last = id.seq,
             _ => {
-                self.slot(id.client).completed = Some(fresh);
-                self.completed.push((range_of(id), ack));
+                self.client_slot_mut(id.client).completed = Some(fresh);
+                self.completed.push((single_write_range(id), ack));
             }
         }
     }
 
-    fn take(&mut self, now: Instant) -> Vec<WriterEvent> {
+    fn take_due_events(&mut self, now: Instant) -> Vec<WriterEvent> {
         self.number += 1;
         self.dirty = false;
         let mut events = Vec::new();
@@ -229,12 +229,12 @@ impl WriteBatch {
             events.push(WriterEvent::Clients(std::mem::take(&mut self.states)));
         }
         events.extend(self.last_message.take().map(WriterEvent::ServerMessage));
-        events.extend(self.waiting(now));
-        events.extend(self.latency(now));
+        events.extend(self.waiting_writes_event_if_due(now));
+        events.extend(self.latency_event_if_due(now));
         events
     }
 
-    fn waiting(&mut self, now: Instant) -> Option<WriterEvent> {
+    fn waiting_writes_event_if_due(&mut self, now: Instant) -> Option<WriterEvent> {
         if now < self.waiting_at {
             return None;
         }
@@ -253,7 +253,7 @@ impl WriteBatch {
         should_report.then_some(WriterEvent::InFlight(waiting))
     }
 
-    fn latency(&mut self, now: Instant) -> Option<WriterEvent> {
+    fn latency_event_if_due(&mut self, now: Instant) -> Option<WriterEvent> {
         if now.saturating_duration_since(self.latency_from) < LATENCY_INTERVAL {
             return None;
         }
@@ -287,11 +287,11 @@ mod tests {
         let now = Instant::now();
         let pending = PendingWrites::new(1, now);
         for seq in 1..=1_000 {
-            assert!(pending.record_attempt(id(3, seq), now));
+            assert!(pending.try_record_attempt(id(3, seq), now));
             pending.record_outcome(id(3, seq), Ack::Acked, None, now);
         }
         let range = IdRange { client: 3, first: 1, last: 1_000 };
-        let (events, _) = pending.take(now);
+        let (events, _) = pending.take_events_and_more_due(now);
         assert_eq!(events, [WriterEvent::PendingWrites { tried: vec![range], completed: vec![(range, Ack::Acked)] }]);
         assert_eq!(range.count(), 1_000);
     }
@@ -302,13 +302,13 @@ mod tests {
         let pending = PendingWrites::new(1, now);
         let mut seq = 0;
         let acks = [Ack::Acked, Ack::Failed];
-        while pending.record_attempt(id(1, seq + 1), now) {
+        while pending.try_record_attempt(id(1, seq + 1), now) {
             seq += 1;
             pending.record_outcome(id(1, seq), acks[seq as usize % 2], None, now);
         }
         assert!(seq < MAX_ENTRIES as u64);
-        pending.take(now);
-        assert!(pending.record_attempt(id(1, seq + 1), now));
+        pending.take_events_and_more_due(now);
+        assert!(pending.try_record_attempt(id(1, seq + 1), now));
     }
 
     #[test]
@@ -316,19 +316,19 @@ mod tests {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         let pending = PendingWrites::new(1, start);
-        pending.record_attempt(id(1, 1), start);
-        pending.record_attempt(id(2, 1), at(20));
-        assert!(!pending.take(at(25)).0.iter().any(|e| matches!(e, WriterEvent::InFlight(_))));
-        let (events, more) = pending.take(at(130));
+        pending.try_record_attempt(id(1, 1), start);
+        pending.try_record_attempt(id(2, 1), at(20));
+        assert!(!pending.take_events_and_more_due(at(25)).0.iter().any(|e| matches!(e, WriterEvent::InFlight(_))));
+        let (events, more) = pending.take_events_and_more_due(at(130));
         assert!(events.contains(&WriterEvent::InFlight(vec![(id(1, 1), 130), (id(2, 1), 110)])) && more);
         pending.record_outcome(id(1, 1), Ack::Acked, None, at(140));
         pending.record_outcome(id(2, 1), Ack::Unknown, Some("gone".to_owned()), at(140));
-        let (events, _) = pending.take(at(650));
+        let (events, _) = pending.take_events_and_more_due(at(650));
         assert!(events.contains(&WriterEvent::InFlight(Vec::new())));
         assert!(events.contains(&WriterEvent::ServerMessage("gone".to_owned())));
         let latency = events.iter().find_map(|e| if let WriterEvent::Latency(l) = e { Some(l) } else { None }).unwrap();
         assert_eq!((latency.count, latency.p50_us / 1_000), (1, 140));
-        let (events, more) = pending.take(at(1_200));
+        let (events, more) = pending.take_events_and_more_due(at(1_200));
         assert!(matches!(events[..], [WriterEvent::Latency(Latency { count: 0, .. })]) && !more, "{events:?}");
     }
 
@@ -346,7 +346,7 @@ mod tests {
                 let c = client as usize;
                 let ack = [Ack::Acked, Ack::AckedWithWarning, Ack::Failed, Ack::Unknown].get(what as usize);
                 match ack {
-                    None => out.extend(pending.take(now).0),
+                    None => out.extend(pending.take_events_and_more_due(now).0),
                     Some(ack) if in_flight[c] => {
                         pending.record_outcome(id(client + 10, next[c]), *ack, None, now);
                         expected.insert((client + 10, next[c]), *ack);
@@ -355,11 +355,11 @@ mod tests {
                     Some(_) => {
                         next[c] += 1;
                         in_flight[c] = true;
-                        prop_assert!(pending.record_attempt(id(client + 10, next[c]), now));
+                        prop_assert!(pending.try_record_attempt(id(client + 10, next[c]), now));
                     }
                 }
             }
-            out.extend(pending.take(now).0);
+            out.extend(pending.take_events_and_more_due(now).0);
             let (mut tried, mut got) = (BTreeSet::new(), BTreeMap::new());
             for event in out {
                 let WriterEvent::PendingWrites { tried: t, completed: s } = event else { continue };

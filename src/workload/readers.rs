@@ -13,8 +13,8 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::model::work::readers::{ReadPulse, ReadStats};
-use crate::model::{NodeName, locked};
-use crate::observe::every;
+use crate::model::{NodeName, lock_ignoring_poison};
+use crate::observe::skipping_interval;
 use crate::pg::{Secret, Wire, WireError};
 use crate::workload::acked_writes::AckedWrites;
 use crate::workload::pace::RateLimiter;
@@ -45,8 +45,8 @@ pub struct ReadPlan {
 }
 
 impl ReadPlan {
-    fn reads_from(&self, at: SocketAddr) -> bool {
-        self.servers.iter().any(|(_, there)| *there == at)
+    fn reads_from(&self, address: SocketAddr) -> bool {
+        self.servers.iter().any(|(_, there)| *there == address)
     }
 }
 
@@ -63,8 +63,8 @@ impl ReaderPool {
     }
 
     /// Changes the plan. A client whose server is no longer in it gives up its read.
-    pub fn set(&self, plan: ReadPlan) {
-        self.0.set(plan);
+    pub fn set_plan(&self, plan: ReadPlan) {
+        self.0.set_plan(plan);
     }
 
     /// Ends all clients and returns when they are gone.
@@ -89,12 +89,12 @@ struct ReadBatch {
 }
 
 impl ReaderState {
-    fn batch(&self) -> MutexGuard<'_, ReadBatch> {
-        locked(&self.batch)
+    fn lock_batch(&self) -> MutexGuard<'_, ReadBatch> {
+        lock_ignoring_poison(&self.batch)
     }
 
-    fn record(&self, node: &NodeName, read: &ReadStats, took: Duration) {
-        let mut batch = self.batch();
+    fn record_read(&self, node: &NodeName, read: &ReadStats, took: Duration) {
+        let mut batch = self.lock_batch();
         match batch.nodes.get_mut(node) {
             Some(tally) => tally.add(read),
             None => drop(batch.nodes.insert(node.clone(), read.clone())),
@@ -106,11 +106,11 @@ impl ReaderState {
         latency.saturating_record(took.as_micros() as u64);
     }
 
-    fn pulse(&self, asked: u64, interval: Duration) -> ReadPulse {
-        let batch = std::mem::take(&mut *self.batch());
+    fn take_periodic_report(&self, generation: u64, interval: Duration) -> ReadPulse {
+        let batch = std::mem::take(&mut *self.lock_batch());
         let latency = batch.latency.filter(|latency| !latency.is_empty());
         ReadPulse {
-            generation: asked,
+            generation,
             interval_us: interval.as_micros() as u64,
             nodes: batch.nodes.into_iter().collect(),
             p50_us: latency.as_ref().map(|latency| latency.value_at_quantile(0.5)),
@@ -123,7 +123,7 @@ impl ReaderState {
 async fn run_clients(shared: Arc<ReaderState>, mut plan: watch::Receiver<ReadPlan>, metrics: mpsc::Sender<ReadPulse>) {
     let mut clients = JoinSet::new();
     let mut wanted = (0, 0);
-    let mut clock = every(REPORT_INTERVAL);
+    let mut clock = skipping_interval(REPORT_INTERVAL);
     let mut since = Instant::now();
     loop {
         tokio::select! {
@@ -132,16 +132,16 @@ async fn run_clients(shared: Arc<ReaderState>, mut plan: watch::Receiver<ReadPla
                     return;
                 }
                 let now = { let plan = plan.borrow_and_update(); (plan.asked, plan.clients) };
-                shared.pace.restart(Instant::now());
+                shared.pace.restart_schedule(Instant::now());
                 if now != wanted {
                     clients.shutdown().await;
-                    (since, _) = (Instant::now(), shared.pulse(0, REPORT_INTERVAL));
+                    (since, _) = (Instant::now(), shared.take_periodic_report(0, REPORT_INTERVAL));
                     (0..now.1).for_each(|number| drop(clients.spawn(ReaderClient::new(number, &shared, &plan).run())));
                     wanted = now;
                 }
             }
             _ = clock.tick(), if wanted.1 > 0 => {
-                let pulse = shared.pulse(wanted.0, since.elapsed());
+                let pulse = shared.take_periodic_report(wanted.0, since.elapsed());
                 since = Instant::now();
                 if metrics.send(pulse).await.is_err() {
                     return;
@@ -175,13 +175,13 @@ struct ReaderConnections {
 
 impl ReaderConnections {
     /// The connection to a server; it is opened if missing.
-    async fn get_or_connect(&mut self, at: SocketAddr) -> Result<&mut Wire, WireError> {
-        let entry = match self.open.entry(at) {
+    async fn get_or_connect(&mut self, address: SocketAddr) -> Result<&mut Wire, WireError> {
+        let entry = match self.open.entry(address) {
             Entry::Occupied(open) => return Ok(open.into_mut()),
             Entry::Vacant(entry) => entry,
         };
         let work = async {
-            let mut wire = log_in(at, &self.password, &self.application, &[]).await?;
+            let mut wire = log_in(address, &self.password, &self.application, &[]).await?;
             wire.prepare_read().await.map(|()| wire)
         };
         let late = |_| WireError::Lost(format!("no answer to the log-in within {} s", LOGIN_TIMEOUT.as_secs()));
@@ -224,14 +224,14 @@ impl ReaderClient {
                 }
                 continue;
             };
-            if let Some(slot) = plan.rate.map(|rate| self.shared.pace.slot(rate, Instant::now())) {
+            if let Some(slot) = plan.rate.map(|rate| self.shared.pace.reserve_next_write_time(rate, Instant::now())) {
                 sleep_until(slot.into()).await;
             }
             let mut changes = self.plan.clone();
             let limit = if plan.written_at.is_some() { READ_YOUR_WRITES_TIMEOUT } else { READ_TIMEOUT };
             let late = |_| WireError::Lost(format!("no answer within {} s", limit.as_secs()));
             let done = tokio::select! {
-                done = timeout(limit, self.read(&plan, &node, at)) => Some(done.map_err(late).flatten()),
+                done = timeout(limit, self.read_and_record(&plan, &node, at)) => Some(done.map_err(late).flatten()),
                 () = wait_for_plan_change(&mut changes, at, plan.written_at) => None,
             };
             if matches!(done, Some(Ok(()))) {
@@ -240,7 +240,7 @@ impl ReaderClient {
             // Its connections are in an unknown state.
             self.connections.open.retain(|there, _| *there != at && Some(*there) != plan.written_at);
             if let Some(Err(error)) = done {
-                self.shared.batch().trouble = Some(format!("{node}: {error}"));
+                self.shared.lock_batch().trouble = Some(format!("{node}: {error}"));
                 sleep(FAILURE_DELAY).await;
             }
         }
@@ -256,61 +256,74 @@ impl ReaderClient {
     }
 
     /// In every other round a client asks for its own writes: those of the writing client with the same number.
-    fn choose_target(&self) -> Option<ReadTarget> {
+    fn choose_write_to_look_for(&self) -> Option<ReadTarget> {
         let number = if self.round.is_multiple_of(2) { self.number as usize } else { self.round / 2 };
-        let (writer, known) = self.shared.acked.newest(number)?;
-        let is_own = self.shared.acked.newest(self.number as usize).is_some_and(|(client, _)| client == writer);
+        let (writer, known) = self.shared.acked.newest_ack_of_nth_client(number)?;
+        let is_own = self
+            .shared
+            .acked
+            .newest_ack_of_nth_client(self.number as usize)
+            .is_some_and(|(client, _)| client == writer);
         Some(ReadTarget { writer, newest: known.seq, is_own })
     }
 
-    async fn read(&mut self, plan: &ReadPlan, node: &NodeName, at: SocketAddr) -> Result<(), WireError> {
-        self.connections.get_or_connect(at).await?;
-        let target = self.choose_target();
+    async fn read_and_record(
+        &mut self,
+        plan: &ReadPlan,
+        node: &NodeName,
+        address: SocketAddr,
+    ) -> Result<(), WireError> {
+        self.connections.get_or_connect(address).await?;
+        let target = self.choose_write_to_look_for();
         let asked = Instant::now();
         if let Some(written_at) = plan.written_at {
-            self.wait_for_own_write(written_at, at).await?;
+            self.wait_for_own_write(written_at, address).await?;
         }
-        let shown = self.connections.get_or_connect(at).await?.newest(target.map_or(0, |q| q.writer)).await?;
+        let shown = self.connections.get_or_connect(address).await?.newest_seq(target.map_or(0, |q| q.writer)).await?;
         let tally = match target {
-            Some(target) => self.evaluate(target, shown.unwrap_or(0), asked),
-            None => ReadStats::of_read(0, 0),
+            Some(target) => self.assess_read_staleness(target, shown.unwrap_or(0), asked),
+            None => ReadStats::from_single_read(0, 0),
         };
-        self.shared.record(node, &tally, asked.elapsed());
+        self.shared.record_read(node, &tally, asked.elapsed());
         Ok(())
     }
 
-    fn evaluate(&mut self, target: ReadTarget, shown: u64, started: Instant) -> ReadStats {
+    fn assess_read_staleness(&mut self, target: ReadTarget, shown_seq: u64, started: Instant) -> ReadStats {
         let acked = &self.shared.acked;
         let seen = self.seen.entry(target.writer).or_default();
-        let back = u64::from(shown < *seen);
+        let back = u64::from(shown_seq < *seen);
         // A lost write counts as one step back in time, not as one with every later read.
-        *seen = if acked.still_exists(target.writer, *seen) { shown.max(*seen) } else { shown };
-        let Some(missing) = acked.missing(target.writer, shown, target.newest) else {
-            return ReadStats { back, ..ReadStats::unevaluated() };
+        *seen = if acked.write_surely_exists(target.writer, *seen) { shown_seq.max(*seen) } else { shown_seq };
+        let Some(missing) = acked.writes_missing_from_read(target.writer, shown_seq, target.newest) else {
+            return ReadStats { back, ..ReadStats::from_unevaluated_read() };
         };
         let age = missing.since.map_or(0, |since| started.saturating_duration_since(since).as_micros() as u64);
-        let tally = ReadStats::of_read(missing.writes, age);
+        let tally = ReadStats::from_single_read(missing.writes, age);
         ReadStats { own: if target.is_own { tally.stale } else { 0 }, back, ..tally }
     }
 
     /// Waits until the server has replayed this client's own last write: the primary reports the WAL position after it.
-    async fn wait_for_own_write(&mut self, written_at: SocketAddr, at: SocketAddr) -> Result<(), WireError> {
-        let Some((_, known)) = self.shared.acked.newest(self.number as usize) else { return Ok(()) };
-        if written_at == at {
+    async fn wait_for_own_write(
+        &mut self,
+        write_address: SocketAddr,
+        read_address: SocketAddr,
+    ) -> Result<(), WireError> {
+        let Some((_, known)) = self.shared.acked.newest_ack_of_nth_client(self.number as usize) else { return Ok(()) };
+        if write_address == read_address {
             return Ok(());
         }
         let lsn = match &mut self.own {
-            Some((seq, lsn, there)) if (*seq, *there) == (known.seq, written_at) => lsn,
+            Some((seq, lsn, there)) if (*seq, *there) == (known.seq, write_address) => lsn,
             own => {
                 &own.insert((
                     known.seq,
-                    self.connections.get_or_connect(written_at).await?.position().await?,
-                    written_at,
+                    self.connections.get_or_connect(write_address).await?.current_wal_lsn().await?,
+                    write_address,
                 ))
                 .1
             }
         };
-        let wire = self.connections.get_or_connect(at).await?;
+        let wire = self.connections.get_or_connect(read_address).await?;
         let mut pause = REPLAY_POLL_INTERVAL.0;
         while !wire.has_replayed(lsn).await? {
             sleep(pause).await;
@@ -321,10 +334,14 @@ impl ReaderClient {
 }
 
 /// Returns when the server leaves the plan, when writes are made elsewhere, or when there is no plan any more.
-async fn wait_for_plan_change(plan: &mut watch::Receiver<ReadPlan>, at: SocketAddr, written_at: Option<SocketAddr>) {
+async fn wait_for_plan_change(
+    plan: &mut watch::Receiver<ReadPlan>,
+    read_address: SocketAddr,
+    write_address: Option<SocketAddr>,
+) {
     while plan.changed().await.is_ok() {
         let now = plan.borrow_and_update();
-        if now.written_at != written_at || !now.reads_from(at) {
+        if now.written_at != write_address || !now.reads_from(read_address) {
             return;
         }
     }

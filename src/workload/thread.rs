@@ -32,7 +32,7 @@ impl<P: Default + PartialEq> ClientThread<P> {
     }
 
     /// Wakes the thread only if the plan differs.
-    pub(super) fn set(&self, plan: P) {
+    pub(super) fn set_plan(&self, plan: P) {
         self.plan.send_if_modified(|now| std::mem::replace(now, plan) != *now);
     }
 

@@ -25,9 +25,9 @@ pub(super) async fn run(
     events: mpsc::Sender<WriterEvent>,
 ) {
     let mut clients = JoinSet::new();
-    let mut flushing = std::pin::pin!(flush(&shared, &events));
+    let mut flushing = std::pin::pin!(flush_events_periodically(&shared, &events));
     let plan_ended = tokio::select! {
-        () = follow_plan(&shared, plan, first_client, &mut clients) => true,
+        () = scale_clients_to_plan(&shared, plan, first_client, &mut clients) => true,
         () = &mut flushing => false,
     };
     shared.shutdown.cancel();
@@ -36,11 +36,11 @@ pub(super) async fn run(
         flushing.await;
     }
     while clients.join_next().await.is_some() {}
-    send(&shared.pending, &events).await;
+    send_due_events(&shared.pending, &events).await;
 }
 
 /// Starts the clients that are missing and retires those that are too many, the youngest first. A retired client finishes its write.
-async fn follow_plan(
+async fn scale_clients_to_plan(
     shared: &Arc<WriterState>,
     mut plan: watch::Receiver<WriterConfig>,
     mut next_client: u32,
@@ -78,7 +78,7 @@ async fn follow_plan(
 fn change_plan(shared: &WriterState, assignment: &mut WriterAssignment, plan: WriterConfig) {
     let old = &assignment.plan;
     if (old.rate, old.paused, old.held) != (plan.rate, plan.paused, plan.held) {
-        shared.pace.restart(Instant::now());
+        shared.pace.restart_schedule(Instant::now());
     }
     if old.target != plan.target {
         shared.pending.set_target(&plan.name);
@@ -88,7 +88,7 @@ fn change_plan(shared: &WriterState, assignment: &mut WriterAssignment, plan: Wr
 }
 
 /// Sends what was recorded: at once after an idle period, then every 20 ms. Returns on shutdown, or when the receiver is closed.
-async fn flush(shared: &WriterState, events: &mpsc::Sender<WriterEvent>) {
+async fn flush_events_periodically(shared: &WriterState, events: &mpsc::Sender<WriterEvent>) {
     let mut more = false;
     while !shared.shutdown.is_cancelled() {
         tokio::select! {
@@ -97,7 +97,7 @@ async fn flush(shared: &WriterState, events: &mpsc::Sender<WriterEvent>) {
             () = events.closed() => return,
             () = shared.shutdown.cancelled() => return,
         }
-        match send(&shared.pending, events).await {
+        match send_due_events(&shared.pending, events).await {
             Some(later) => more = later,
             None => return,
         }
@@ -109,8 +109,8 @@ async fn flush(shared: &WriterState, events: &mpsc::Sender<WriterEvent>) {
 }
 
 /// Sends what is due. None: the receiver is closed. Some(true): more will be due later, even without new records.
-async fn send(pending: &PendingWrites, events: &mpsc::Sender<WriterEvent>) -> Option<bool> {
-    let (due, more) = pending.take(Instant::now());
+async fn send_due_events(pending: &PendingWrites, events: &mpsc::Sender<WriterEvent>) -> Option<bool> {
+    let (due, more) = pending.take_events_and_more_due(Instant::now());
     for event in due {
         events.send(event).await.ok()?;
     }

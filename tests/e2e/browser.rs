@@ -52,7 +52,7 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
         for (at, _) in script.steps.iter().enumerate().filter(|(_, step)| step.is_text()) {
             browser.until(&format!("{TEXT}.dataset.step == {at} && ({ASKS} || !$('on').hidden)"));
             browser.until(FITS);
-            let Some(question) = script.question(at) else {
+            let Some(question) = script.question_at_step(at) else {
                 browser.click("#on");
                 continue;
             };
@@ -140,7 +140,7 @@ fn viewers_follow_a_class_through_rewind_and_reconnect() {
         Terminal::start(&env, &["class", &lessons[0], &lessons[1], "--share", "127.0.0.1:0"], (100, 30));
     let shared = Shared::on(&mut projector);
     let (_upstream, dialled) = tokio::sync::watch::channel(Some(DialTarget::Tcp(shared.at)));
-    let wifi = Relay::at(ListenAddress::at("127.0.0.1:0".parse().unwrap()), dialled).unwrap();
+    let wifi = Relay::listen_at(ListenAddress::on_loopback("127.0.0.1:0".parse().unwrap()), dialled).unwrap();
     let viewers = [((390, 844), shared.at), ((1280, 720), shared.at), ((1280, 720), wifi.address())];
     let [mut pinned, mut back, mut lost] = viewers.map(|(size, at)| {
         let mut browser = Browser::start(size);
@@ -154,7 +154,7 @@ fn viewers_follow_a_class_through_rewind_and_reconnect() {
     back.press("ArrowLeft");
     back.until_text("Viewing the past");
     let refuses = DirectionFaults { refuse: true, ..DirectionFaults::default() };
-    wifi.set(RelayFaults { up: refuses, down: refuses });
+    wifi.set_faults(RelayFaults { up: refuses, down: refuses });
     lost.until_text("No connection");
 
     projector.keys(" ");
@@ -170,7 +170,7 @@ fn viewers_follow_a_class_through_rewind_and_reconnect() {
     }
     back.press("t");
     choose(&mut back, 2);
-    wifi.set(RelayFaults::default());
+    wifi.set_faults(RelayFaults::default());
     choose(&mut lost, 1);
     projector.until_text("3 votes so far");
     projector.keys("2");

@@ -196,7 +196,8 @@ fn multi_primary_copies_converge() {
     let printed = ChaosRun::start(&env, &["chaos", "--masters", "2", "--seed", "2", "--for", "15s"]).end(&env);
     assert_eq!(printed.code, Some(0), "{printed:?}");
     assert!(
-        printed.out.contains("converged: the two copies have the same rows") && printed.out.contains(" passed, 0 failed"),
+        printed.out.contains("converged: the two copies have the same rows")
+            && printed.out.contains(" passed, 0 failed"),
         "{printed:?}"
     );
 }

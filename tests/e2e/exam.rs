@@ -101,7 +101,7 @@ fn standby_accepts_clients_that_a_full_primary_rejects() {
 #[ignore = "long: the extended suite runs it"]
 fn correct_application_passes_all_trials_in_containers() {
     let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
-    assert_eq!(exam(&env, "--seed 2", GOOD, 0).count(Grade::Passed), 8);
+    assert_eq!(exam(&env, "--seed 2", GOOD, 0).count_trials_with_grade(Grade::Passed), 8);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::harness::Harness;
 use ratatui::buffer::Buffer;
-use replab::app::playhead::position;
+use replab::app::playhead::playback_status_at;
 use replab::model::Stamp;
 use replab::model::lab::messages::WriterPlan;
 use replab::model::nodes::topology::Topology;
@@ -36,13 +36,13 @@ fn stdout_of_success(output: &Output) -> String {
 
 /// The screen of the shipped recording at a moment, drawn here.
 fn screen(at: Stamp, playing: bool) -> Buffer {
-    let (_, recording) = replab::recording::shipped::named(LESSON).unwrap();
+    let (_, recording) = replab::recording::shipped::find_shipped_recording(LESSON).unwrap();
     let recording = recording.to_vec();
     let (reel, _) = RecordingIndex::load(&recording).unwrap();
     let mut player = RecordingPlayer::default();
     player.seek(&reel, &recording, at).unwrap();
     let mut view = View { size: SIZE, medium: Medium::Animation, ..View::new(ColourMode::Full, Shade::Dark) };
-    view.past = Some(position(&reel, at, playing, NORMAL_SPEED, false));
+    view.past = Some(playback_status_at(&reel, at, playing, NORMAL_SPEED, false));
     ui::render_to_buffer(&player.lab, &view)
 }
 
@@ -75,8 +75,8 @@ fn animation_matches_last_screen_and_duration() {
         }
     }
     let end = {
-        let (_, bytes) = replab::recording::shipped::named(LESSON).unwrap();
-        RecordingIndex::load(bytes).unwrap().0.end()
+        let (_, bytes) = replab::recording::shipped::find_shipped_recording(LESSON).unwrap();
+        RecordingIndex::load(bytes).unwrap().0.last_message_at()
     };
     assert!((lasted - end.0 as f64 / 1e6).abs() < 0.01 && last == "x", "{lasted} s, {last}");
     assert!(marks.len() >= 2, "{marks:?}");
@@ -111,7 +111,7 @@ fn legacy_animation_has_the_same_frames() {
 #[test]
 fn page_export_errors_give_the_reason() {
     let dir = tempfile::tempdir().unwrap();
-    let (_, recording) = replab::recording::shipped::named(LESSON).unwrap();
+    let (_, recording) = replab::recording::shipped::find_shipped_recording(LESSON).unwrap();
     let write = |name: &str, bytes: &[u8]| std::fs::write(dir.path().join(name), bytes).unwrap();
     write("cut.replab", &recording[..recording.len() / 2]);
     write("other.replab", b"no recording");
@@ -151,7 +151,7 @@ fn screenshot_positions_every_character() {
 #[test]
 fn default_output_is_next_to_the_recording_and_never_overwritten() {
     let dir = tempfile::tempdir().unwrap();
-    let (_, shipped) = replab::recording::shipped::named(LESSON).unwrap();
+    let (_, shipped) = replab::recording::shipped::find_shipped_recording(LESSON).unwrap();
     let file = dir.path().join("mine.replab");
     std::fs::write(&file, shipped).unwrap();
     let words = ["export", file.to_str().unwrap(), "--svg", "1s", "--svg", "2s"];
@@ -173,7 +173,8 @@ async fn manual_session_replays_and_leaks_no_password() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("hand.replab");
     let writer = WriterPlan { clients: 2, ..WriterPlan::default() };
-    let Some(mut harness) = Harness::of_processes_recorded(Topology::primary_with(2), writer, &file).await else {
+    let Some(mut harness) = Harness::of_processes_recorded(Topology::primary_with_standbys(2), writer, &file).await
+    else {
         return;
     };
     harness.until_true("writes", |m| m.ledger.counts().acked > 20).await;
@@ -199,7 +200,7 @@ async fn manual_session_replays_and_leaks_no_password() {
     assert!(stream.contains("CREATE TABLE mine"), "the stream is unpacked");
     let (reel, end) = RecordingIndex::load(&bytes).unwrap();
     assert_eq!(reel.damage, None);
-    let report = Report::of(end.first());
+    let report = Report::from_group(end.first_group());
     let mut pages: Vec<String> = EXTENSIONS.iter().map(|(_, form)| form.render(&report, &end)).collect();
     pages.push(stream);
     for secret in [passwords.control, passwords.writer, passwords.lesson, passwords.replication, key.secret] {

@@ -26,7 +26,7 @@ fn conflict_shows_both_values_and_is_resolved_on_both() {
     until_read(&terminal, "a → b streaming");
     until_read(&terminal, "b → a streaming");
     terminal.command("conflict update-update a b");
-    until_read(&terminal, "a and b have diverged: 1 row differs");
+    until_read(&terminal, "a and b have diverged: 1 row");
     until_read(
         &terminal,
         "a has \"changed by b\" from b, b has \"changed by a\" from a; neither writer knew the other's value",

@@ -81,7 +81,7 @@ fn documented_commands_parse() {
     let commands: Vec<&str> = printed.trim_end().split("\n\n").collect();
     assert_eq!(commands.len(), blocks.lines().filter(|line| !line.trim().is_empty()).count());
     for command in commands {
-        if let Err(why) = replab::cli::definition().try_get_matches_from(command.lines()) {
+        if let Err(why) = replab::cli::build_clap_command().try_get_matches_from(command.lines()) {
             panic!("{command}: {why}");
         }
     }

@@ -129,7 +129,7 @@ fn hostile() -> Vec<Vec<u8>> {
         lab: "lab".into(),
         runtime: "fake".into(),
         source: hostile.into(),
-        topology: Topology::primary_with(1),
+        topology: Topology::primary_with_standbys(1),
         script: Some(script),
         read_only: false,
         writer: WriterPlan::default(),
@@ -148,13 +148,13 @@ fn hostile() -> Vec<Vec<u8>> {
         Header { replab_recording: FORMAT, lab: hostile.into(), title: Some(hostile.into()), ..Header::default() };
     let mut part = RecordingChunk::default();
     for (at, msg) in [(0, Msg::Open(Box::new(opening))), (500_000, done), (900_000, Msg::Tick)] {
-        part.add(Stamp(at), &msg).unwrap();
+        part.push_and_check_full(Stamp(at), &msg).unwrap();
     }
     let head = encode_header(&header);
-    let mut chain = ChainLink::of(&head);
-    let (_, messages) = part.seal(0, &chain).unwrap();
-    chain.add(&messages);
-    vec![head, messages, chain.tail()]
+    let mut chain = ChainLink::after_header(&head);
+    let (_, messages) = part.take_compressed(0, &chain).unwrap();
+    chain.advance_past(&messages);
+    vec![head, messages, chain.encode_end_of_recording()]
 }
 
 #[test]

@@ -58,7 +58,7 @@ fn model(text: &str) -> Lab {
 }
 
 fn report(model: &Lab) -> Report {
-    Report { replab: "VERSION".into(), ..Report::of(model.first()) }
+    Report { replab: "VERSION".into(), ..Report::from_group(model.first_group()) }
 }
 
 fn text(form: ReportFormat, model: &Lab) -> String {
@@ -173,7 +173,7 @@ fn only_writes_on_no_node_are_called_lost() {
 
 #[test]
 fn chaos_reports_where_writes_are_missing() {
-    let line = RoundReport { acked: 90, lost: 3, guaranteed: 80, ..RoundReport::default() }.line();
+    let line = RoundReport { acked: 90, lost: 3, guaranteed: 80, ..RoundReport::default() }.summary_line();
     assert!(line.contains("90 acknowledged, 3 of them not on the primary") && !line.contains("lost"), "{line}");
 }
 

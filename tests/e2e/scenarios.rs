@@ -23,7 +23,7 @@ fn play(lesson: &str, backend: Backend) -> Report {
     assert!(report.expectations.passed > 0, "a lesson that expects nothing proves nothing");
     assert_eq!(report.verdict, "sound", "{printed}");
     let major = replab::runtime::versions::major_of(&report.postgres).unwrap();
-    let script = scenario::load_for(lesson, Edition { major, solution: 1 }).unwrap().script;
+    let script = scenario::load_for_edition(lesson, Edition { major, solution: 1 }).unwrap().script;
     let played: Vec<&String> = report.steps.iter().map(|step| &step.name).collect();
     assert_eq!(played, script.steps.iter().map(|step| &step.name).collect::<Vec<_>>());
     lessons::replays_to(&recording, &report);

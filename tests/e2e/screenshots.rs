@@ -28,7 +28,7 @@ fn save(terminal: &Terminal, name: &str) {
 
 fn write(screen: &Buffer, name: &str) {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/pictures");
-    let picture = ui::svg(screen, &Theme::new(ColourMode::Full, Shade::Dark));
+    let picture = ui::render_svg(screen, &Theme::new(ColourMode::Full, Shade::Dark));
     std::fs::write(dir.join(name).with_extension("svg"), picture).unwrap();
 }
 

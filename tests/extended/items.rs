@@ -352,7 +352,7 @@ impl Item {
 
 /// Whether a lesson freezes nodes.
 fn freezes(lesson: &str) -> Result<bool, String> {
-    scenario::load(lesson).map(|lesson| lesson.script.freezes()).map_err(|e| e.to_string())
+    scenario::load(lesson).map(|lesson| lesson.script.freezes_nodes()).map_err(|e| e.to_string())
 }
 
 /// Runs work whose labs are in this process; a panic becomes an error.

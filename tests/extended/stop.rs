@@ -31,7 +31,7 @@ pub fn watch() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let ended = {
         let _inside = runtime.enter();
-        signals::shutdown()
+        signals::install_shutdown_handlers()
     };
     std::thread::spawn(move || {
         runtime.block_on(ended);
@@ -111,7 +111,7 @@ fn members_of(group: Pid) -> BTreeSet<i32> {
 /// Removes the labs of these processes from the engine.
 async fn sweep(owners: &BTreeSet<i32>) {
     let Ok(engine) = Engine::connect().await else { return };
-    for left in docker::leftovers(&engine, owner::alive).await.unwrap_or_default() {
+    for left in docker::list_leftovers(&engine, owner::is_alive).await.unwrap_or_default() {
         let own = |pid: i32| owners.contains(&pid) && (!left.alive || pid == getpid().as_raw_pid());
         if left.owner.as_ref().is_some_and(|owner| own(owner.pid)) {
             drop(docker::remove(&engine, &left).await);
@@ -123,7 +123,7 @@ async fn sweep(owners: &BTreeSet<i32>) {
 pub fn sweep_envs(dir: &Path) {
     for env in fs::read_dir(dir).into_iter().flatten().flatten() {
         let dirs = Dirs { cache: TestEnv::cache().join("replab"), state: env.path().join("state/replab") };
-        for left in clean::leftovers(&dirs).iter().filter(|left| Path::new(&left.id).starts_with(env.path())) {
+        for left in clean::list_leftovers(&dirs).iter().filter(|left| Path::new(&left.id).starts_with(env.path())) {
             drop(clean::remove(left));
         }
     }

@@ -135,7 +135,7 @@ fn lessons_name_panels_and_keys_that_exist() {
     use replab::keys::Key;
     use replab::model::lessons::script::StepKind;
     use replab::ui::bindings::TABLE;
-    let panels: Vec<&str> = replab::ui::view::Panel::ALL.iter().flat_map(|p| [p.title(), p.short()]).collect();
+    let panels: Vec<&str> = replab::ui::view::Panel::ALL.iter().flat_map(|p| [p.title(), p.tab_label()]).collect();
     let is_key = |c: char| TABLE.iter().any(|row| row.keys.contains(&Key::Char(c)));
     let (mut wrong, mut named) = (Vec::new(), 0);
     for (name, _) in replab::scenario::SHIPPED {
@@ -203,11 +203,12 @@ fn docs_list_every_command_quantity_field_and_key() {
     use replab::scenario::fields::{ACTIONS, STEP};
     let page = "docs/scenario-format.md";
     let row = |name: &str, help: &str| format!("| `{}` | {help} |\n", name.trim().replace('|', "\\|"));
-    let commands = replab::model::commands::spellings().map(|c| row(&format!("{} {}", c.verb, c.usage), c.help));
+    let commands =
+        replab::model::commands::all_command_specs().map(|c| row(&format!("{} {}", c.verb, c.usage), c.help));
     assert_table(page, "| `sync off", &commands.collect::<String>());
-    let quantities = replab::model::lessons::condition::QUANTITIES
-        .iter()
-        .map(|q| row(&q.of.word().map_or_else(|| q.name.to_owned(), |of| format!("{}({of})", q.name)), q.help));
+    let quantities = replab::model::lessons::condition::QUANTITIES.iter().map(|q| {
+        row(&q.of.placeholder_name().map_or_else(|| q.name.to_owned(), |of| format!("{}({of})", q.name)), q.help)
+    });
     assert_table(page, "| `state(node)`", &quantities.collect::<String>());
     let (actions, others): (Vec<_>, Vec<_>) = STEP.fields.iter().partition(|field| ACTIONS.contains(&field.name));
     assert_table(page, "| `say`", &actions.iter().map(|field| row(field.name, field.help)).collect::<String>());
@@ -217,7 +218,7 @@ fn docs_list_every_command_quantity_field_and_key() {
     });
     assert_table(page, "| `chapter`", &others.collect::<String>());
     for (page, table) in [
-        ("docs/recordings.md", replab::ui::past::markdown_table()),
+        ("docs/recordings.md", replab::ui::past::seek_keys_markdown()),
         ("docs/keys.md", replab::ui::bindings::markdown_table()),
     ] {
         for table in table.split("\n\n") {

@@ -1,7 +1,7 @@
 //! Commands as text: round trips, and error messages for typos.
 
 use proptest::prelude::*;
-use replab::model::commands::{Command, ParseCommandError, spellings};
+use replab::model::commands::{Command, ParseCommandError, all_command_specs};
 
 /// One example of every row; a verb without one fails the test below.
 const EXAMPLES: &[&str] = &[
@@ -101,7 +101,7 @@ fn every_spelling_round_trips() {
     for text in EXAMPLES {
         assert_eq!(text.parse::<Command>().map(|c| c.to_string()).as_deref(), Ok(*text));
     }
-    for row in spellings() {
+    for row in all_command_specs() {
         assert!(EXAMPLES.iter().any(|e| e.split(' ').next() == Some(row.verb)), "no example of {}", row.verb);
     }
 }

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::support::mutate::{FULL, mutated};
-use replab::scenario::{Diagnostics, SHIPPED, check, parse, schema};
+use replab::scenario::{Diagnostics, SHIPPED, check, lesson_json_schema, parse};
 
 fn fixture_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/diagnostics")
@@ -61,7 +61,7 @@ fn shipped_lessons_are_valid() {
 fn file_using_every_feature_is_valid() {
     assert_eq!(diagnostics("full", FULL), "");
     let lesson = parse("full", FULL).unwrap();
-    let words: Vec<&str> = lesson.script.steps.iter().map(replab::model::lessons::script::Step::word).collect();
+    let words: Vec<&str> = lesson.script.steps.iter().map(replab::model::lessons::script::Step::kind_name).collect();
     assert_eq!(words, ["say", "do", "wait", "expect", "expect", "ask", "sql", "sql", "pause", "do", "reveal"]);
     assert_eq!(lesson.script.steps[7].name, "sql p:a SELECT 1", "a session that is open knows its node");
     assert_eq!(lesson.script.steps[0].hints, ["a", "b"]);
@@ -115,7 +115,7 @@ fn large_files_get_few_diagnostics() {
 
 #[test]
 fn schema_accepts_valid_and_rejects_invalid_files() {
-    let schema = schema();
+    let schema = lesson_json_schema();
     let validator = jsonschema::draft7::new(&schema).expect("a schema for editors of TOML, which know no later draft");
     let json = |text: &str| toml::from_str::<serde_json::Value>(text).unwrap();
     for (name, text) in SHIPPED.iter().chain(&[("full", FULL)]) {

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use replab::exam::evidence::Evidence;
-use replab::exam::{TransactionWrites, WireEvent, plan};
+use replab::exam::{TransactionWrites, WireEvent, plan_trials_with_pauses};
 use replab::model::commands::Command;
-use replab::model::commands::admit::admit;
+use replab::model::commands::admit::check_admission;
 use replab::model::work::exam::{Grade, TRIALS, Trial};
 use replab::pg::conversation::ProtocolTracker;
 
@@ -23,7 +23,7 @@ fn read(messages: &str, piece: usize) -> Vec<WireEvent> {
             seen.extend(if message[0] == b'>' { talk.on_client_bytes(part) } else { talk.on_server_bytes(part) });
         }
     }
-    seen.extend(talk.end());
+    seen.extend(talk.on_connection_closed());
     seen.retain(|seen| !matches!(seen, WireEvent::RequestSent | WireEvent::Answered | WireEvent::InTransaction));
     seen
 }
@@ -93,14 +93,14 @@ proptest! {
             let seen = if up { talk.on_client_bytes(&bytes) } else { talk.on_server_bytes(&bytes) };
             prop_assert!(!seen.iter().any(|seen| matches!(seen, WireEvent::Committed(_))));
         }
-        prop_assert_eq!(talk.end(), []);
+        prop_assert_eq!(talk.on_connection_closed(), []);
     }
 }
 
 #[test]
 fn a_seed_gives_each_trial_once() {
     assert!(TRIALS.iter().all(|(trial, name, _)| trial.to_string() == *name));
-    let plans: BTreeSet<_> = (0..20).chain(0..20).map(|seed| plan(seed, &[])).collect();
+    let plans: BTreeSet<_> = (0..20).chain(0..20).map(|seed| plan_trials_with_pauses(seed, &[])).collect();
     assert_eq!(plans.len(), 20);
     assert!(
         plans.iter().all(|plan| plan.iter().map(|(trial, _)| trial).collect::<BTreeSet<_>>().len() == TRIALS.len())
@@ -148,18 +148,18 @@ fn trial_is_evaluated_from_connection_events() {
         (vec![(1_200, 1, commit(2)), (4_000, 1, WireEvent::Read(5))], true, Grade::Passed, "again"),
     ] {
         let (nodes, mut evidence) = (["p", "s2"].map(|name| name.parse().unwrap()), Evidence::default());
-        evidence.record(0, 0, &nodes[0], commit(1));
+        evidence.record_wire_event(0, 0, &nodes[0], commit(1));
         let heartbeat = WireEvent::Committed(TransactionWrites::default());
         for seen in [heartbeat.clone(), heartbeat, WireEvent::Read(5)] {
-            evidence.record(0, 1, &nodes[1], seen);
+            evidence.record_wire_event(0, 1, &nodes[1], seen);
         }
         evidence.start_fault(0, &nodes[0], reads.then_some(&nodes[1]));
         let report = (0..10_000).step_by(100).find_map(|now| {
             if now == 1_000 {
-                evidence.ready(now, &nodes[1]);
+                evidence.record_cluster_writable(now, &nodes[1]);
             }
             for (_, number, seen) in seen.iter().filter(|(at, ..)| *at == now) {
-                evidence.record(now, *number, &nodes[*number as usize], seen.clone());
+                evidence.record_wire_event(now, *number, &nodes[*number as usize], seen.clone());
             }
             evidence.verdict(Trial::Crash, now, 5_000, None)
         });
@@ -185,7 +185,7 @@ fn the_shop_takes_only_hosts_of_the_lab_and_values_that_libpq_knows() {
         ("host=p target_session_attrs=rw", "read-write"),
     ] {
         let command = format!("exam cut {conninfo}").parse::<Command>().map_err(|why| why.to_string());
-        let answer = format!("{:?}", command.and_then(|command| admit(model.first(), &command)));
+        let answer = format!("{:?}", command.and_then(|command| check_admission(model.first_group(), &command)));
         assert!(answer.contains(text), "{conninfo}: {answer}");
     }
 }

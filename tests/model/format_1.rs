@@ -104,12 +104,16 @@ fn old_recordings_reach_the_same_final_state() {
         let recording = format_1::migrate(fixture(name));
         let (reel, end) = RecordingIndex::load(&recording).unwrap();
         assert_eq!((&reel.damage, reel.header.replab_recording), (&None, FORMAT), "{name}");
-        assert_eq!((reel.end(), end.first().ledger.counts().acked), (text.last, text.acked), "{name}");
+        assert_eq!(
+            (reel.last_message_at(), end.first_group().ledger.counts().acked),
+            (text.last, text.acked),
+            "{name}"
+        );
         let script = end.shared.script.as_ref().unwrap();
         assert!(script.results.len() == script.steps.len() && script.results.iter().all(|step| step.ok), "{name}");
-        assert_eq!(end.first().verification.as_ref().map(|last| &last.verdict), Some(&Verdict::Sound), "{name}");
+        assert_eq!(end.first_group().verification.as_ref().map(|last| &last.verdict), Some(&Verdict::Sound), "{name}");
         let actions: Vec<&str> =
-            end.shared.journal.since(0).filter(|e| e.actor == Actor::Script).map(|e| e.text.as_str()).collect();
+            end.shared.journal.entries_since(0).filter(|e| e.actor == Actor::Script).map(|e| e.text.as_str()).collect();
         assert_eq!(actions.len(), text.actions.len(), "{name}: {actions:#?}");
         for (action, was) in actions.iter().zip(text.actions) {
             assert!(action.starts_with(was), "{name}: {action}, where it was {was}");
@@ -265,7 +269,7 @@ fn damaged_recording_opens_up_to_the_damage() {
         assert!(damage.starts_with("part ") && damage.contains("is damaged: "), "{what}: {damage}");
         let left: Vec<_> = messages(&recording[..reel.valid_len]).collect();
         assert!(left.len() > all.len() / 4 && left.len() < all.len() && all.starts_with(&left), "{what}");
-        assert!(end.first().ledger.counts().acked > 0, "{what}");
+        assert!(end.first_group().ledger.counts().acked > 0, "{what}");
     }
 }
 

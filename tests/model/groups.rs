@@ -17,7 +17,7 @@ fn two() -> Lab {
     let plan = |node: &str, upstream: Option<&str>, group: &str| NodePlan {
         upstream: upstream.map(name),
         group: Some(name(group)),
-        ..NodePlan::of(name(node))
+        ..NodePlan::new_primary(name(node))
     };
     let nodes =
         vec![plan("p", None, "a"), plan("s1", Some("p"), "a"), plan("q", None, "b"), plan("t1", Some("q"), "b")];
@@ -47,7 +47,7 @@ fn two_primaries_of_two_groups_are_no_split_brain() {
     lab.wait_ms(1_000);
     sample_all(&mut lab);
     for model in groups(&lab) {
-        assert_eq!(model.split_brain(), None);
+        assert_eq!(model.split_brain_primaries(), None);
         assert_eq!((model.nodes.len(), model.foreign_node.as_ref(), model.faults().len()), (2, None, 0));
     }
     assert!(!lab.logged("a primary too") && !lab.logged("another cluster"), "{}", lab.last_message());
@@ -167,7 +167,7 @@ fn the_screen_shows_one_group_and_g_the_next() {
     let mut view = crate::screens::view();
     let mut reported = Vec::new();
     for key in ['W', 'g', 'W', 'g', 'W'] {
-        let asked = view.key(&lab.model, KeyInput::Key(Key::Char(key)));
+        let asked = view.handle_input(&lab.model, KeyInput::Key(Key::Char(key)));
         reported
             .extend(asked.map(|intent| if let Intent::Command(c) = intent { c.to_string() } else { String::new() }));
     }

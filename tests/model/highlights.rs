@@ -130,9 +130,9 @@ fn screen_shows_the_highlighted_group() {
     crate::masters::sample_all(&mut lab, 100, 0);
     let mut view = view();
     let mut shown = |lab: &Lab, keys: &str| {
-        keys.chars().for_each(|key| drop(view.key(lab, KeyInput::Key(Key::Char(key)))));
+        keys.chars().for_each(|key| drop(view.handle_input(lab, KeyInput::Key(Key::Char(key)))));
         view.sync_with_lesson(lab);
-        let group = lab.nth(view.group).group_name.clone().unwrap();
+        let group = lab.group_at(view.group).group_name.clone().unwrap();
         let drawn = picture(lab, &view, (160, 45));
         assert!(drawn.contains(&format!("Writes of {group}")), "{drawn}");
         group

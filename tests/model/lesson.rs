@@ -8,7 +8,7 @@ mod your_turn;
 
 use crate::support::simulated::brought_up;
 use replab::model::basics::ids::OpId;
-use replab::model::commands::Origin;
+use replab::model::commands::CommandOrigin;
 use replab::model::commands::action::Action;
 use replab::model::lab::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Playback, WriterPlan};
 use replab::model::lessons::script::{Script, StepProgress};
@@ -39,7 +39,7 @@ impl Lab {
             lab: "lab".into(),
             runtime: "fake".into(),
             source: String::new(),
-            topology: Topology::primary_with(1),
+            topology: Topology::primary_with_standbys(1),
             script: Some(Script { interactive: by_hand, ..script }),
             read_only: false,
             writer: WriterPlan::default(),
@@ -160,11 +160,11 @@ fn question_waits_and_is_revealed_before_the_next_text() {
     lab.key(Playback::Answer(7));
     assert!(matches!(lab.script().progress, StepProgress::Asking(_)), "neither Space nor a wrong digit answers");
     lab.key(Playback::Answer(0));
-    assert!(lab.model.first().writer.plan.paused, "what follows is done at once");
-    assert_eq!(lab.script().step().unwrap().word(), "reveal");
-    assert_eq!(lab.script().score(), (0, 0), "not revealed yet");
+    assert!(lab.model.first_group().writer.plan.paused, "what follows is done at once");
+    assert_eq!(lab.script().current_step().unwrap().kind_name(), "reveal");
+    assert_eq!(lab.script().correct_and_total_answers(), (0, 0), "not revealed yet");
     lab.key(Playback::Next);
-    assert_eq!(lab.script().score(), (0, 1));
+    assert_eq!(lab.script().correct_and_total_answers(), (0, 1));
     assert_eq!(lab.details()[3], "Not quite. The answer is: that");
     assert_eq!(lab.script().chapter_of(lab.script().at), Some((2, "Second")));
     lab.key(Playback::Next);
@@ -176,7 +176,7 @@ fn unattended_play_skips_questions() {
     let lab = Lab::live(QUESTION, false);
     assert!(lab.script().is_over());
     assert_eq!(lab.details(), ["", "2 choices", "", "The answer is: that", ""]);
-    assert_eq!((lab.script().tally(), lab.script().score()), ((0, 0), (0, 0)));
+    assert_eq!((lab.script().passed_and_failed_counts(), lab.script().correct_and_total_answers()), ((0, 0), (0, 0)));
 }
 
 #[test]
@@ -208,11 +208,11 @@ fn jump_resets_the_lab_and_fast_forwards() {
     lab.up(id.0);
     assert_eq!(lab.script().at, 4, "the text of the chapter, on the screen");
     assert!(matches!(lab.script().progress, StepProgress::Reading(_)) && lab.script().jump.is_none());
-    assert!(lab.model.first().writer.plan.paused, "what the steps before do is done");
+    assert!(lab.model.first_group().writer.plan.paused, "what the steps before do is done");
     lab.key(Playback::Restart);
     lab.complete_reset();
     assert!(lab.script().at == 0 && matches!(lab.script().progress, StepProgress::Reading(_)));
-    assert!(!lab.model.first().writer.plan.paused);
+    assert!(!lab.model.first_group().writer.plan.paused);
 }
 
 #[test]
@@ -221,7 +221,11 @@ fn a_class_goes_back_to_any_step() {
     (0..3).for_each(|_| lab.key(Playback::Next));
     lab.key(Playback::Step(3));
     lab.complete_reset();
-    assert_eq!((lab.script().at, lab.model.first().writer.plan.clients), (3, 2), "what comes before is done again");
+    assert_eq!(
+        (lab.script().at, lab.model.first_group().writer.plan.clients),
+        (3, 2),
+        "what comes before is done again"
+    );
     assert!(matches!(lab.script().progress, StepProgress::Reading(_)));
 }
 
@@ -278,7 +282,7 @@ fn back_and_forward_skips_nothing_and_keeps_answers() {
     }
     lab.key(Playback::Next);
     assert!(lab.script().is_over() && !lab.script().skipped);
-    assert_eq!(lab.script().score(), (1, 1));
+    assert_eq!(lab.script().correct_and_total_answers(), (1, 1));
     lab.key(Playback::Restart);
     lab.complete_reset();
     assert!(lab.script().answers.is_empty());
@@ -307,21 +311,24 @@ fn lesson_stops_when_its_action_fails() {
     lab.key(Playback::Answer(1));
     let script = lab.script();
     assert!(script.is_over() && !script.results[2].ok, "{:?}", script.results);
-    assert_eq!((script.stopped_at(), script.text_at(), script.here()), (Some(2), Some(1), 2));
+    assert_eq!(
+        (script.fatal_step_index(), script.displayed_text_index(), script.navigation_step_index()),
+        (Some(2), Some(1), 2)
+    );
     assert_eq!(script.chapter_of(script.current_index()), Some((1, "First")));
-    assert_eq!(script.tally(), (0, 1), "what failed counts");
+    assert_eq!(script.passed_and_failed_counts(), (0, 1), "what failed counts");
     let reported: Vec<String> = lab.model.shared.journal.entries().map(|e| e.text.clone()).collect();
     assert_eq!(reported.last().unwrap(), "the lesson stops here, at step 3 of 5: the remaining texts would be wrong");
-    let notes = replab::ui::notes::Notes::of(&lab.model.shared).unwrap();
+    let notes = replab::ui::notes::Notes::for_running_lesson(&lab.model.shared).unwrap();
     assert_eq!((notes.step, notes.state.as_str(), &notes.next, &notes.coming), (2, "stopped: it failed", &None, &None));
     lab.key(Playback::Back);
     lab.key(Playback::Back);
-    assert_eq!(lab.script().text_at(), Some(0));
+    assert_eq!(lab.script().displayed_text_index(), Some(0));
     for _ in 0..4 {
         lab.key(Playback::Next);
     }
-    assert_eq!(lab.script().text_at(), Some(1), "the texts after it are not come to");
-    assert!(!replab::report::Report::of(lab.model.first()).is_success(), "the exit code is 1");
+    assert_eq!(lab.script().displayed_text_index(), Some(1), "the texts after it are not come to");
+    assert!(!replab::report::Report::from_group(lab.model.first_group()).is_success(), "the exit code is 1");
 }
 
 #[test]
@@ -333,7 +340,7 @@ fn jump_waits_for_an_unrelated_reset() {
     lab.key(Playback::Jump(1));
     let (own, _) = lab.actions.pop().unwrap();
     lab.up(own.0);
-    lab.msg(Msg::Command("reset".parse().unwrap(), Origin::External(1)));
+    lab.msg(Msg::Command("reset".parse().unwrap(), CommandOrigin::External(1)));
     let (other, _) = lab.actions.pop().unwrap();
     lab.key(Playback::Jump(0));
     lab.wait_ms(100);
@@ -397,7 +404,7 @@ fn back_goes_to_chapter_start_then_previous_chapter() {
 #[test]
 fn lesson_waits_for_a_user_reset() {
     let mut lab = Lab::live(CHAPTERS, true);
-    lab.msg(Msg::Command("reset".parse().unwrap(), Origin::User));
+    lab.msg(Msg::Command("reset".parse().unwrap(), CommandOrigin::User));
     let (own, _) = lab.actions.pop().unwrap();
     lab.key(Playback::Jump(1));
     lab.wait_ms(100);
@@ -424,7 +431,7 @@ fn lesson_resumes_where_it_was_left() {
     lab.key(Playback::Return);
     assert_eq!(lab.script().at, 2, "what it waits for has its whole time again");
     lab.wait_ms(4_000);
-    assert!(lab.script().at == 2 && lab.model.shared.sessions[&name("a")].word() == "in_transaction");
+    assert!(lab.script().at == 2 && lab.model.shared.sessions[&name("a")].state_label() == "in_transaction");
     lab.wait_ms(2_000);
     assert!(lab.script().is_over() && !lab.script().results[2].ok);
     lab.key(Playback::Leave);

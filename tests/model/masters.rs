@@ -51,9 +51,9 @@ fn states(lab: &Lab) -> Vec<SubscriptionState> {
 fn every_group_receives_the_others_writes() {
     let lab = masters(3, 1);
     let topology = &lab.model.shared.topology;
-    assert_eq!((topology.nodes.len(), topology.subscriptions.len(), topology.min_version()), (6, 6, Some(16)));
+    assert_eq!((topology.nodes.len(), topology.subscriptions.len(), topology.min_postgres_major()), (6, 6, Some(16)));
     assert_eq!(states(&lab), [SubscriptionState::Streaming; 6]);
-    let linked: Vec<&str> = lab.model.first().linked().iter().map(|node| node.as_str()).collect();
+    let linked: Vec<&str> = lab.model.first_group().linked_nodes().iter().map(|node| node.as_str()).collect();
     assert_eq!(linked, ["a", "a1", "b", "c"]);
 }
 
@@ -145,8 +145,8 @@ fn arrow_keys_go_from_group_to_group() {
     let mut view = view();
     let mut names = Vec::new();
     for _ in 0..4 {
-        names.push(format!("{} of {}", view.selected(lab.model.nth(view.group)).unwrap().name, view.group));
-        view.key(&lab.model, KeyInput::Key(Key::Down));
+        names.push(format!("{} of {}", view.selected_node(lab.model.group_at(view.group)).unwrap().name, view.group));
+        view.handle_input(&lab.model, KeyInput::Key(Key::Down));
     }
     assert_eq!(names, ["a of 0", "a1 of 0", "b of 1", "b1 of 1"]);
     let size = (160, 45);
@@ -154,7 +154,7 @@ fn arrow_keys_go_from_group_to_group() {
     let picture = picture(&lab.model, &view, size);
     let (y, line) = picture.lines().enumerate().find(|(_, line)| line.contains("◆ a ")).unwrap();
     let x = line.chars().position(|c| c == '◆').unwrap();
-    view.key(&lab.model, KeyInput::Click(x as u16, y as u16));
+    view.handle_input(&lab.model, KeyInput::Click(x as u16, y as u16));
     assert_eq!((view.group, view.node), (0, Some(name("a"))));
 }
 
@@ -276,7 +276,7 @@ fn clients_of_a_dead_primary_move_and_return() {
     let mut lab = masters(2, 0);
     lab.command_ok("kill a");
     lab.state("a", NodeState::Exited(Some(137)));
-    assert_eq!(lab.model.first().writer.away, None, "it may only have been restarted");
+    assert_eq!(lab.model.first_group().writer.away, None, "it may only have been restarted");
     lab.model.advance_clock(Stamp(lab.model.shared.now.0 + 1_000_000));
     let orders = writer_plans(&lab.msg(Msg::Tick));
     assert_eq!(orders, [(0, 0, Rate::PerSecond(20)), (1, 8, Rate::PerSecond(40))]);
@@ -300,7 +300,7 @@ fn where_a_standby_can_take_over_the_clients_wait_for_it() {
     lab.command_ok("kill a");
     lab.state("a", NodeState::Exited(Some(137)));
     lab.wait_ms(3_000);
-    assert_eq!(lab.model.first().writer.away, None);
+    assert_eq!(lab.model.first_group().writer.away, None);
 }
 
 /// a is down, and its standby is promoted.
@@ -399,7 +399,7 @@ fn conflict_counters_are_reported_by_kind() {
     lab.msg(Msg::Observed(Observation::Node(name("a"), NodeObservation::Subscriptions(found))));
     for holds in ["conflicts(a) = 47", "no_row(a) = 3", "origin_differs(a) = 12"] {
         let condition: replab::model::lessons::condition::Condition = holds.parse().unwrap();
-        assert!(condition.check(lab.model.first()).0, "{holds}");
+        assert!(condition.holds_with_value(lab.model.first_group()).0, "{holds}");
     }
 }
 
@@ -434,7 +434,7 @@ fn groups_can_resolve_conflicts_automatically() {
 fn a_key_leads_to_the_rows_that_groups_share() {
     let lab = masters(3, 0);
     let mut view = view();
-    let mut press = |key| view.key(&lab.model, KeyInput::Key(key));
+    let mut press = |key| view.handle_input(&lab.model, KeyInput::Key(key));
     press(Key::Char('G'));
     press(Key::Tab);
     assert_eq!(press(Key::Enter), Some(Intent::Command("diff a c".parse().unwrap())));

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Mutex;
 
-use replab::app::page::{SHADES, SIZE, page};
+use replab::app::page::{SHADES, SIZE, render_recording_page};
 use replab::model::Lab;
 use replab::model::lessons::script::{Script, StepKind};
 use replab::recording::{ChainLink, RecordingChunk, RecordingIndex, encode_header, messages, read_header, shipped};
@@ -15,7 +15,7 @@ const BYTES: usize = 60_000;
 
 fn exported(recording: &[u8]) -> (Lab, String) {
     let (reel, end) = RecordingIndex::load(recording).unwrap();
-    (end, page(&reel, recording, SIZE, SHADES).unwrap())
+    (end, render_recording_page(&reel, recording, SIZE, SHADES).unwrap())
 }
 
 /// The letters and digits of a page without its tags, or of a line of Markdown.
@@ -88,25 +88,25 @@ fn export(names: impl Iterator<Item = &'static str> + Send) {
 
 /// A shipped recording in which the user chose other names.
 fn renamed(lesson: &str, from: &str, to: &str) -> Vec<u8> {
-    let (_, recording_bytes) = shipped::named(lesson).unwrap();
+    let (_, recording_bytes) = shipped::find_shipped_recording(lesson).unwrap();
     let (mut header, _) = read_header(recording_bytes).unwrap();
     header.title = Some(to.to_owned());
     let mut bytes = encode_header(&header);
-    let (mut chain, mut part) = (ChainLink::of(&bytes), RecordingChunk::default());
+    let (mut chain, mut part) = (ChainLink::after_header(&bytes), RecordingChunk::default());
     let mut seal = |part: &mut RecordingChunk, chain: &mut ChainLink| {
-        if let Some((_, member)) = part.seal(bytes.len() as u64, chain) {
-            chain.add(&member);
+        if let Some((_, member)) = part.take_compressed(bytes.len() as u64, chain) {
+            chain.advance_past(&member);
             bytes.extend(member);
         }
     };
     for (at, msg) in messages(recording_bytes) {
         let text = serde_json::to_string(&msg).unwrap().replace(from, to);
-        if part.add(at, &serde_json::from_str(&text).unwrap()).unwrap() {
+        if part.push_and_check_full(at, &serde_json::from_str(&text).unwrap()).unwrap() {
             seal(&mut part, &mut chain);
         }
     }
     seal(&mut part, &mut chain);
-    bytes.extend(chain.tail());
+    bytes.extend(chain.encode_end_of_recording());
     bytes
 }
 

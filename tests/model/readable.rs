@@ -15,15 +15,15 @@ pub const SIZES: [(u16, u16); 5] = [(60, 20), (80, 24), (120, 35), (160, 45), (2
 fn reads(script: &Script, at: usize) -> Lab {
     let mut model = crate::support::models::frozen();
     // A task is read until its goal is reached.
-    let goal = |from: usize| from + script.steps[from..].iter().position(|step| step.word() == "goal").unwrap();
-    let at = if script.steps[at].word() == "task" { goal(at) } else { at };
+    let goal = |from: usize| from + script.steps[from..].iter().position(|step| step.kind_name() == "goal").unwrap();
+    let at = if script.steps[at].kind_name() == "task" { goal(at) } else { at };
     let asks = matches!(script.steps[at].kind, StepKind::Ask(_));
     let progress = if asks { StepProgress::Asking(model.shared.now) } else { StepProgress::Reading(model.shared.now) };
     let text = "commits that wait: 4, after 1255 ms".to_owned();
     let result = StepResult { ok: true, ms: 1_255, detail: text.clone(), wording: text, after: 0 };
     let results = vec![result; at];
     // The longer verdict.
-    let wrong = |of: usize| (of, usize::from(script.question(of).unwrap().answer == 0));
+    let wrong = |of: usize| (of, usize::from(script.question_at_step(of).unwrap().answer == 0));
     let answers = script.steps[..at].iter().enumerate().filter(|(_, step)| matches!(step.kind, StepKind::Ask(_)));
     let answers = answers.map(|(of, _)| wrong(of)).collect();
     model.shared.script = Some(Script { at, progress, results, answers, interactive: true, ..script.clone() });
@@ -63,7 +63,7 @@ fn every_text_of_every_lesson_fits_the_usual_screen() {
             let drawn = picture(&reads(&script, at), &view(), (80, 24));
             if let Some(more) = drawn.lines().find(|line| line.contains('▼') && line.contains(" lines more")) {
                 let more = more.trim_matches(['│', ' ']);
-                long.push(format!("{name}, {} {:?}: {more}", step.word(), step.headline()));
+                long.push(format!("{name}, {} {:?}: {more}", step.kind_name(), step.headline()));
             }
         }
     }
@@ -133,7 +133,7 @@ fn a_lesson_at_every_size() {
     let (name, text) = SHIPPED.iter().find(|(name, _)| name.starts_with("08")).unwrap();
     let script = scenario::parse(name, text).unwrap().script;
     for (word, label) in [("ask", "asks"), ("look", "looks")] {
-        let at = script.steps.iter().position(|step| step.word() == word).unwrap();
+        let at = script.steps.iter().position(|step| step.kind_name() == word).unwrap();
         for size in SIZES {
             assert_snapshot!(format!("{label}_{}x{}", size.0, size.1), picture(&reads(&script, at), &view(), size));
         }
@@ -174,7 +174,7 @@ fn a_small_screen_has_the_drawing() {
 fn a_cut_leaves_the_position_on_the_screen() {
     let mut model = crate::support::models::live(2, "");
     for link in ["p s1", "p s2"] {
-        let pairs = link.parse::<LinkSelector>().unwrap().pairs(model.groups[0].names());
+        let pairs = link.parse::<LinkSelector>().unwrap().directed_pairs(model.groups[0].node_names());
         model.shared.links.inject(pairs, LinkFaultKind::Cut);
     }
     let drawn = (1..20).map(|lines| {

@@ -78,7 +78,7 @@ fn play(name: &str, recording: &[u8]) -> ReplayResult {
         let _ = writeln!(text, "{action}");
     }
     let edition = Edition { major: major_of(&report.postgres).expect("a version"), solution: 1 };
-    let today = scenario::load_for(name, edition).unwrap().script.steps;
+    let today = scenario::load_for_edition(name, edition).unwrap().script.steps;
     ReplayResult { text, script: end.shared.script.take().expect("a lesson"), today }
 }
 
@@ -122,5 +122,9 @@ fn shipped_recordings_are_up_to_date() {
         }
         assert_snapshot!(format!("shipped_{name}"), text);
     }
-    assert!(shipped::named("7").is_some() && shipped::named("split-brain").is_some() && shipped::named("02").is_none());
+    assert!(
+        shipped::find_shipped_recording("7").is_some()
+            && shipped::find_shipped_recording("split-brain").is_some()
+            && shipped::find_shipped_recording("02").is_none()
+    );
 }

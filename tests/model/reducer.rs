@@ -143,10 +143,15 @@ fn waiting_commits_name_the_awaited_standbys() {
     lab.done(1, Ok(OpOutput::Rule { names: rule.into() }));
     lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::State(NodeState::Frozen))));
     lab.observe("p", primary(rule, &[("s1", "sync", 60), ("s2", "async", 100)], 8));
-    assert_eq!(lab.model.first().waiting().len(), 8);
+    assert_eq!(lab.model.first_group().commits_awaiting_standby().len(), 8);
     assert!(lab.logged("8 commits wait for a synchronous standby (s1)"));
-    assert!(lab.model.first().gives_up_in().is_some_and(|c| c.on.as_str() == "s1" && c.left_ms() > Some(50_000)));
-    assert!(lab.model.first().describe_rule().contains("s1 is silent"));
+    assert!(
+        lab.model
+            .first_group()
+            .sync_standby_countdown()
+            .is_some_and(|c| c.on.as_str() == "s1" && c.left_ms() > Some(50_000))
+    );
+    assert!(lab.model.first_group().describe_rule().contains("s1 is silent"));
     lab.observe("p", primary(rule, &[("s1", "sync", 100), ("s2", "async", 100)], 0));
     assert!(lab.logged("no commit is blocked any more"));
 }
@@ -171,7 +176,7 @@ fn the_writer_follows_a_promotion_and_the_rule_does_not() {
     let effects = lab.done(2, Ok(OpOutput::Promoted { timeline: 2, fork: Some(Lsn(100)), names: String::new() }));
     assert!(effects.iter().any(|e| matches!(e, Effect::Writer(plan) if plan.target == Some(name("s1")))));
     assert!(lab.last_message().contains("without a synchronous rule"));
-    assert_eq!(lab.model.first().primary, Some(name("s1")));
+    assert_eq!(lab.model.first_group().primary, Some(name("s1")));
     assert!(lab.command("promote s1").is_empty() && lab.last_message().contains("is already a primary"));
 }
 
@@ -204,12 +209,12 @@ fn standby_ahead_of_its_new_upstream_is_flagged_once() {
     // Repeated reports from its upstream don't mean that it follows, and positions in two histories can't be compared.
     lab.observe("s2", primary("", &[("s1", "async", 60)], 0));
     let status =
-        lab.model.first().replication_status().into_iter().find(|status| status.name.as_str() == "s1").unwrap();
+        lab.model.first_group().replication_status().into_iter().find(|status| status.name.as_str() == "s1").unwrap();
     assert_eq!((status.link, status.behind, status.lag_us), (LinkStatus::Forked, None, None));
     // Nor can they when it is down.
     lab.observe("s2", primary("", &[], 0));
     lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::State(NodeState::Exited(Some(0))))));
-    let status = lab.model.first().standby_status(lab.model.first().node(&name("s1")).unwrap());
+    let status = lab.model.first_group().standby_status(lab.model.first_group().node(&name("s1")).unwrap());
     assert_eq!((status.link, status.behind), (LinkStatus::Disconnected, None));
     lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::State(NodeState::Running))));
     lab.observe("s2", primary("", &[("s1", "async", 60)], 0));
@@ -310,13 +315,13 @@ fn writer_leaves_a_removed_node() {
 #[test]
 fn reset_restores_the_writer_plan() {
     let mut lab = Lab::with(None);
-    let first = lab.model.first().writer.plan.clone();
+    let first = lab.model.first_group().writer.plan.clone();
     for text in ["commit remote_apply", "clients 1", "pause", "target s1", "heartbeat off"] {
         lab.command(text);
     }
     lab.command("reset");
     lab.done(1, Ok(brought_up([7])));
-    assert_eq!((&lab.model.first().writer.plan, lab.model.first().heartbeat), (&first, true));
+    assert_eq!((&lab.model.first_group().writer.plan, lab.model.first_group().heartbeat), (&first, true));
 }
 
 /// The faults that the last of these effects carries.
@@ -354,7 +359,7 @@ fn a_lesson_goes_through_its_steps() {
     let script = play(true).shared.script.clone().unwrap();
     let results: Vec<bool> = script.results.iter().map(|r| r.ok).collect();
     assert_eq!(results, [true; 5], "{:?}", script.results);
-    assert_eq!((script.is_over(), script.tally()), (true, (1, 0)));
+    assert_eq!((script.is_over(), script.passed_and_failed_counts()), (true, (1, 0)));
 }
 
 #[test]
@@ -380,12 +385,12 @@ fn each_fault_is_logged_from_when_to_when() {
     lab.msg(Msg::Observed(Observation::Node(name("s2"), NodeObservation::State(NodeState::Frozen))));
     lab.command("heal p s1");
     lab.done(2, Ok(OpOutput::Plain));
-    let log = &lab.model.first().fault_log;
+    let log = &lab.model.first_group().fault_log;
     let kinds: Vec<(&str, bool)> = log.iter().map(|s| (s.kind.as_str(), s.to.is_some())).collect();
     assert_eq!(kinds, [("cut", true), ("frozen", false)]);
     let (from, to) = (log[0].from, log[0].to.unwrap());
     assert!((1_500..1_700).contains(&to.ms_since(from)), "{from:?} {to:?}");
-    let report = replab::report::Report::of(lab.model.first()).faults;
+    let report = replab::report::Report::from_group(lab.model.first_group()).faults;
     assert_eq!((report[1].what.as_str(), report[1].to_ms), ("s2 is frozen", None));
 }
 
@@ -472,11 +477,11 @@ fn verdict(lab: &mut Lab, primary: &str, ranges: &[(u64, u64)]) -> &'static str 
             ..ClusterReading::default()
         })),
     );
-    lab.model.first().verification.as_ref().unwrap().verdict.word()
+    lab.model.first_group().verification.as_ref().unwrap().verdict.word()
 }
 
 const BOTH: [(&str, &str, u64); 2] = [("s1", "quorum", 100), ("s2", "quorum", 100)];
 
 fn guaranteed(lab: &Lab) -> u64 {
-    replab::model::work::ledger::count(&lab.model.first().ledger.guaranteed)
+    replab::model::work::ledger::count(&lab.model.first_group().ledger.guaranteed)
 }

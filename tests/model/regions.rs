@@ -14,7 +14,7 @@ use replab::model::work::comparison::{ComparisonCase, ComparisonColumn, Comparis
 
 /// p and s1 are in eu, s2 is in us.
 fn two_regions(round_trip_us: u64) -> Lab {
-    let mut topology = Topology::primary_with(2);
+    let mut topology = Topology::primary_with_standbys(2);
     for (plan, region) in topology.nodes.iter_mut().zip(["eu", "eu", "us"]) {
         plan.region = Some(name(region));
     }
@@ -32,7 +32,7 @@ fn sample_all(lab: &mut Lab, age_ms: i64) {
 }
 
 fn link(lab: &Lab, node: &str) -> LinkStatus {
-    lab.model.first().standby_status(lab.model.first().node(&name(node)).unwrap()).link
+    lab.model.first_group().standby_status(lab.model.first_group().node(&name(node)).unwrap()).link
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn distant_standby_is_not_silent() {
 fn heal_keeps_region_latency() {
     let mut lab = two_regions(80_000);
     sample_all(&mut lab, 50);
-    assert!(lab.model.shared.links.is_healthy() && lab.model.first().faults().is_empty());
+    assert!(lab.model.shared.links.is_healthy() && lab.model.first_group().faults().is_empty());
     let before = lab.model.shared.regions.clone();
     lab.command_ok("slow p s2 100ms");
     lab.command_ok("heal");

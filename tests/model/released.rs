@@ -84,7 +84,7 @@ fn fields(schema: &Value, before: &str, found: &mut BTreeSet<String>) {
 #[test]
 fn lesson_files_have_their_fields() {
     let mut today = BTreeSet::new();
-    fields(&scenario::schema(), "", &mut today);
+    fields(&scenario::lesson_json_schema(), "", &mut today);
     assert_kept("fields", |field| today.contains(field));
 }
 
@@ -193,10 +193,10 @@ fn recordings_keep_the_released_spelling() {
 fn numbers(value: &Value, path: &str, found: &mut BTreeMap<String, Value>) {
     match value {
         Value::Array(items) => {
-            items.iter().enumerate().for_each(|(i, item)| numbers(item, &format!("{path}/{i}"), found))
+            items.iter().enumerate().for_each(|(i, item)| numbers(item, &format!("{path}/{i}"), found));
         }
         Value::Object(fields) => {
-            fields.iter().for_each(|(name, field)| numbers(field, &format!("{path}/{name}"), found))
+            fields.iter().for_each(|(name, field)| numbers(field, &format!("{path}/{name}"), found));
         }
         Value::Number(_) | Value::Bool(_) => drop(found.insert(path.to_owned(), value.clone())),
         Value::Null | Value::String(_) => {}

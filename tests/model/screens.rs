@@ -151,8 +151,12 @@ fn read_from(mut model: Lab) -> Lab {
     for second in (0..40).rev() {
         let (mut late, mut fresh) = (ReadStats::default(), ReadStats::default());
         for read in 0..100 {
-            late.add(&if read % 5 < 3 { ReadStats::of_read(2, 40_000 + read * 900) } else { ReadStats::of_read(0, 0) });
-            fresh.add(&ReadStats::of_read(0, 0));
+            late.add(&if read % 5 < 3 {
+                ReadStats::from_single_read(2, 40_000 + read * 900)
+            } else {
+                ReadStats::from_single_read(0, 0)
+            });
+            fresh.add(&ReadStats::from_single_read(0, 0));
         }
         (late.own, late.back) = (31, 7);
         let pulse = ReadPulse {
@@ -163,7 +167,7 @@ fn read_from(mut model: Lab) -> Lab {
             p99_us: Some(1_900),
             last_error: None,
         };
-        model.groups[0].readers.add_pulse(Stamp(now.0.saturating_sub(second * 1_000_000)), pulse);
+        model.groups[0].readers.record_read_metrics(Stamp(now.0.saturating_sub(second * 1_000_000)), pulse);
     }
     model
 }
@@ -227,7 +231,7 @@ fn other_faults_show_next_to_a_cut_if_they_fit() {
     for command in ["slow p s1 80ms", "cut p s1"] {
         let command: Command = command.parse().unwrap();
         let (link_fault, which) = command.link_fault().unwrap();
-        let pairs = which.pairs(model.groups[0].names());
+        let pairs = which.directed_pairs(model.groups[0].node_names());
         model.shared.links.inject(pairs, link_fault);
     }
     let drawn = |size| picture(&model, &view(), size);
@@ -293,7 +297,7 @@ fn client_link_faults_are_shown_at_the_standby() {
     let mut model = crate::support::models::live(2, "");
     let cut: Command = "cut client s1".parse().unwrap();
     let (link_fault, which) = cut.link_fault().unwrap();
-    let pairs = which.pairs(model.groups[0].names());
+    let pairs = which.directed_pairs(model.groups[0].node_names());
     model.shared.links.inject(pairs, link_fault);
     for size in [(120, 36), (160, 45)] {
         let drawn = picture(&model, &view(), size);
@@ -336,10 +340,10 @@ fn a_lesson() {
 #[test]
 fn the_past() {
     use replab::model::Stamp;
-    use replab::ui::past::{NORMAL_SPEED, share};
+    use replab::ui::past::{NORMAL_SPEED, position_per_mille};
     use replab::ui::view::Past;
     let (at, end) = (Stamp(190_000_000), Stamp(400_000_000));
-    let marks = [31.5, 120.0, 260.0].map(|s| share(crate::support::models::at(s), end)).to_vec();
+    let marks = [31.5, 120.0, 260.0].map(|s| position_per_mille(crate::support::models::at(s), end)).to_vec();
     let past = Past { at, end, playing: false, speed: NORMAL_SPEED, live: true, marks, last: "freeze s1".into() };
     let mut view = View { past: Some(past), ..view() };
     both("past", &crate::support::models::frozen(), &view);
@@ -357,13 +361,13 @@ fn with(window: impl Window) -> View {
 
 fn windows() -> Vec<Box<dyn Window>> {
     let model = crate::support::models::frozen();
-    let input = InputLine::with("日本 sync first 1 (s1");
+    let input = InputLine::with_text("日本 sync first 1 (s1");
     vec![
         Box::new(HelpWindow { scroll: 3, ..HelpWindow::new(TABLE) }),
         Box::new(CommandWindow { input: input.clone(), selected: Some(9) }),
         Box::new(ConfirmWindow { question: Confirmation::Run(Command::RESET), choice: 1 }),
         Box::new(ConfirmWindow { question: Confirmation::Quit, choice: 2 }),
-        Box::new(RuleWindow::new(model.first())),
+        Box::new(RuleWindow::new(model.first_group())),
         Box::new(WriterWindow { line: 3 }),
         Box::new(FollowWindow { standby: name("s1"), choice: 7 }),
         Box::new(SqlWindow { input: input.clone(), scroll: 4, ..SqlWindow::new(name("s1")) }),
@@ -434,7 +438,7 @@ proptest! {
                 3..9 => KeyInput::Key([Key::Enter, Key::Esc, Key::Tab, Key::Backspace, Key::Left, Key::Down][n - 3]),
                 n => KeyInput::Key(keyboard()[n % keyboard().len()]),
             };
-            view.key(model, input);
+            view.handle_input(model, input);
         }
         buffer(model, &view, (160, 45));
     }
@@ -445,7 +449,7 @@ fn keyboard() -> Vec<Key> {
 }
 
 pub fn press(view: &mut View, model: &Lab, key: Key) -> Vec<Intent> {
-    view.key(model, KeyInput::Key(key)).into_iter().collect()
+    view.handle_input(model, KeyInput::Key(key)).into_iter().collect()
 }
 
 /// One command out of one key, with the node selected.
@@ -459,8 +463,8 @@ fn command(model: &Lab, node: &str, key: char) -> Option<String> {
 
 #[test]
 fn wait_status_matches_the_commit_list() {
-    let waits: Vec<bool> = all_models().iter().map(|model| !model.first().blocked_commits().is_empty()).collect();
-    assert_eq!(waits, all_models().iter().map(|lab| lab.first().has_blocked_commits()).collect::<Vec<_>>());
+    let waits: Vec<bool> = all_models().iter().map(|model| !model.first_group().blocked_commits().is_empty()).collect();
+    assert_eq!(waits, all_models().iter().map(|lab| lab.first_group().has_blocked_commits()).collect::<Vec<_>>());
     assert!(waits.contains(&true) && waits.contains(&false));
 }
 

@@ -30,7 +30,7 @@ fn read_only_clean_is_a_dry_run() {
     let socket = dir.path().join("replab/run/0000000b.sock");
     fs::create_dir_all(socket.parent().unwrap()).unwrap();
     fs::write(&socket, "").unwrap();
-    let dead = Owner { pid: -1, ..owner::current("0000000b") };
+    let dead = Owner { pid: -1, ..owner::this_process_as_owner("0000000b") };
     fs::write(socket.with_extension("owner"), serde_json::to_string(&dead).unwrap()).unwrap();
 
     let read_only = replab(dir.path(), "clean --read-only 0000000b");

@@ -20,7 +20,7 @@ fn with_current_texts(name: &str, messages: &Messages) -> Option<Messages> {
         Msg::Done(_, OpOutcome { result: Ok(OpOutput::BroughtUp { postgres, .. }), .. }) => major_of(postgres),
         _ => None,
     });
-    let today = scenario::load_for(name, Edition { major: up?, solution: 1 }).unwrap().script.steps;
+    let today = scenario::load_for_edition(name, Edition { major: up?, solution: 1 }).unwrap().script.steps;
     let actions = |steps: &[Step]| -> Vec<StepKind> {
         steps.iter().filter(|step| !step.is_text()).map(|step| step.kind.clone()).collect()
     };
@@ -151,7 +151,7 @@ fn find_spoilers(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
 
 /// Texts without the SQL that ran for them, and texts that it leaves no space for.
 fn lack_sql(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
-    let runs_sql = |lab: &Lab| !lab.shared.script.as_ref().unwrap().statements_of_text().is_empty();
+    let runs_sql = |lab: &Lab| !lab.shared.script.as_ref().unwrap().statements_before_shown_text().is_empty();
     let mut found = Vec::new();
     for (at, lab) in texts.iter().filter(|(_, lab)| runs_sql(lab)) {
         let drawn = picture(lab, &view(), (80, 24));

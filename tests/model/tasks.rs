@@ -33,32 +33,36 @@ say = "Done"
 #[test]
 fn task_has_no_deadline_and_accepts_any_solution() {
     let mut lab = Lab::live(TASK, true);
-    assert_eq!(lab.script().goal().len(), 2);
-    assert_eq!(lab.script().text_step().unwrap().word(), "task", "the text stays while the learner acts");
+    assert_eq!(lab.script().current_goal_conditions().len(), 2);
+    assert_eq!(
+        lab.script().displayed_text_step().unwrap().kind_name(),
+        "task",
+        "the text stays while the learner acts"
+    );
     lab.wait_ms(3_600_000);
     assert_eq!((lab.script().met.as_slice(), lab.script().is_over()), (&[false, true][..], false));
     lab.key(Playback::Next);
-    assert!(!lab.script().goal().is_empty(), "Space passes no task");
+    assert!(!lab.script().current_goal_conditions().is_empty(), "Space passes no task");
     lab.frozen("s1");
-    assert_eq!(lab.script().step().unwrap().name, "Done");
-    assert_ne!(lab.model.first().writer.plan.clients, 3, "the lab's own solution was left to the learner");
-    assert_eq!(lab.script().tally(), (1, 0), "one goal, one check");
+    assert_eq!(lab.script().current_step().unwrap().name, "Done");
+    assert_ne!(lab.model.first_group().writer.plan.clients, 3, "the lab's own solution was left to the learner");
+    assert_eq!(lab.script().passed_and_failed_counts(), (1, 0), "one goal, one check");
 }
 
 #[test]
 fn what_broke_the_cluster_is_hidden_until_the_goal_is_reached() {
     let mut lab = Lab::live(TASK, true);
-    let before = lab.script().journal_from();
-    let text = lab.model.shared.journal.since(0).position(|entry| entry.text.starts_with("pause"));
+    let before = lab.script().first_visible_journal_entry();
+    let text = lab.model.shared.journal.entries_since(0).position(|entry| entry.text.starts_with("pause"));
     assert!(text.is_some_and(|number| number < before), "{text:?} {before}");
     lab.frozen("s1");
-    assert_eq!(lab.script().journal_from(), 0);
-    assert_eq!(Lab::live(TASK, false).script().journal_from(), 0, "no learner is guessing");
+    assert_eq!(lab.script().first_visible_journal_entry(), 0);
+    assert_eq!(Lab::live(TASK, false).script().first_visible_journal_entry(), 0, "no learner is guessing");
 }
 
 #[test]
 fn the_contents_hide_it_too() {
-    let listed = |lab: &Lab, at: usize| lab.script().listed().any(|(listed, _)| listed == at);
+    let listed = |lab: &Lab, at: usize| lab.script().steps_visible_to_learner().any(|(listed, _)| listed == at);
     let mut lab = Lab::live(TASK, true);
     assert!(!listed(&lab, 0));
     lab.frozen("s1");
@@ -83,26 +87,26 @@ fn solution_is_shown_after_the_last_hint() {
     let mut lab = Lab::live(TASK, true);
     lab.key(Playback::Hint);
     lab.key(Playback::Hint);
-    assert!(lab.script().can_show_solution() && lab.model.first().writer.plan.clients != 3);
+    assert!(lab.script().can_show_solution() && lab.model.first_group().writer.plan.clients != 3);
     lab.key(Playback::Hint);
-    assert_eq!(lab.model.first().writer.plan.clients, 3);
+    assert_eq!(lab.model.first_group().writer.plan.clients, 3);
     lab.frozen("s1");
-    assert_eq!((lab.script().step().unwrap().name.as_str(), lab.script().hints_taken), ("Done", 3));
+    assert_eq!((lab.script().current_step().unwrap().name.as_str(), lab.script().hints_taken), ("Done", 3));
 }
 
 #[test]
 fn autoplay_and_chapter_jumps_apply_the_solution() {
     let mut alone = Lab::live(TASK, false);
-    assert_eq!(alone.model.first().writer.plan.clients, 3);
+    assert_eq!(alone.model.first_group().writer.plan.clients, 3);
     alone.wait_ms(2_000);
     alone.wait_ms(2_000);
-    assert!(alone.script().is_over() && alone.script().tally() == (0, 1), "{:?}", alone.details());
+    assert!(alone.script().is_over() && alone.script().passed_and_failed_counts() == (0, 1), "{:?}", alone.details());
     let mut lab = Lab::live(TASK, true);
     lab.key(Playback::Jump(1));
     lab.complete_reset();
-    assert_eq!(lab.model.first().writer.plan.clients, 3);
+    assert_eq!(lab.model.first_group().writer.plan.clients, 3);
     lab.frozen("s1");
-    assert_eq!(lab.script().step().unwrap().name, "Done");
+    assert_eq!(lab.script().current_step().unwrap().name, "Done");
 }
 
 /// Invariants of the course's questions and tasks.

@@ -26,7 +26,7 @@ impl Lab {
 
     /// A sample of each node: p with all its standbys level and this rule, but for those that last replied this many milliseconds ago.
     fn observe_all(&mut self, rule: &str, silent: &[(&str, i64)]) {
-        let standbys: Vec<String> = self.model.first().names().skip(1).map(ToString::to_string).collect();
+        let standbys: Vec<String> = self.model.first_group().node_names().skip(1).map(ToString::to_string).collect();
         let word = if rule.starts_with("ANY") { "quorum" } else { "sync" };
         let rows = standbys.iter().map(|s| {
             let listed = rule.contains(s.as_str());
@@ -42,7 +42,7 @@ impl Lab {
 
     /// p lists commits that have waited for this many milliseconds; its standbys as they were.
     fn waiting(&mut self, ages_ms: &[i64]) {
-        let mut p = self.model.first().node(&name("p")).unwrap().sample.clone().unwrap();
+        let mut p = self.model.first_group().node(&name("p")).unwrap().sample.clone().unwrap();
         p.waiting = ages_ms.iter().zip(1..).map(|(ms, n)| crate::support::simulated::waiting(n, *ms)).collect();
         self.observe("p", p);
     }
@@ -55,16 +55,20 @@ impl Lab {
     }
 
     fn needs(&self) -> (String, bool) {
-        let needs = self.model.first().required_standbys();
+        let needs = self.model.first_group().required_standbys();
         (needs.describe(), needs.blocked)
     }
 
     fn link(&self, node: &str) -> LinkStatus {
-        self.model.first().standby_status(self.model.first().node(&name(node)).unwrap()).link
+        self.model.first_group().standby_status(self.model.first_group().node(&name(node)).unwrap()).link
     }
 
     fn value(&self, condition: &str) -> bool {
-        condition.parse::<replab::model::lessons::condition::Condition>().unwrap().check(self.model.first()).0
+        condition
+            .parse::<replab::model::lessons::condition::Condition>()
+            .unwrap()
+            .holds_with_value(self.model.first_group())
+            .0
     }
 }
 
@@ -96,22 +100,25 @@ fn two_primaries() -> Lab {
 fn status_refers_to_the_server_the_clients_use() {
     let mut lab = two_primaries();
     lab.in_flight(&[2_100, 2_100]);
-    assert_eq!((lab.model.first().primary.clone(), lab.model.first().serving()), (Some(name("s1")), Some(&name("p"))));
-    assert!(lab.model.first().has_other_primary());
-    assert_eq!(lab.model.first().serving_rule_text(), Some("ANY 1 (s1, s2)"));
-    let waits = lab.model.first().blocked_commits();
+    assert_eq!(
+        (lab.model.first_group().primary.clone(), lab.model.first_group().write_target_name()),
+        (Some(name("s1")), Some(&name("p")))
+    );
+    assert!(lab.model.first_group().has_other_primary());
+    assert_eq!(lab.model.first_group().write_target_rule_text(), Some("ANY 1 (s1, s2)"));
+    let waits = lab.model.first_group().blocked_commits();
     assert_eq!(
         waits.iter().map(|w| (w.client.as_str(), w.listed)).collect::<Vec<_>>(),
         [("client 1", true), ("client 2", true)]
     );
     assert_eq!(lab.needs(), ("1 of s1, s2".to_owned(), true));
-    let words = lab.model.first().describe_commit_wait();
+    let words = lab.model.first_group().describe_commit_wait();
     assert!(
         words.contains("p. There, a commit returns when any 1 of s1, s2 has flushed it. None answers: commits wait."),
         "{words}"
     );
     assert!(matches!(lab.link("s2"), LinkStatus::LastKnown { ms, .. } if ms >= 3_000), "{:?}", lab.link("s2"));
-    let countdown = lab.model.first().gives_up_in().unwrap();
+    let countdown = lab.model.first_group().sync_standby_countdown().unwrap();
     assert_eq!((countdown.by, countdown.on), (name("p"), name("s2")));
     for condition in ["rule = ANY 1 (s1, s2)", "waiting = 2", "longest_wait >= 2s", "streaming = 0"] {
         assert!(lab.value(condition), "{condition}");
@@ -152,8 +159,8 @@ fn status_falls_back_to_the_primary_when_the_target_is_a_standby() {
     let mut lab = Lab::live(2);
     lab.observe_all("FIRST 1 (s1)", &[]);
     lab.command("target s2");
-    assert_eq!(lab.model.first().serving(), Some(&name("p")));
-    assert!(!lab.model.first().has_other_primary());
+    assert_eq!(lab.model.first_group().write_target_name(), Some(&name("p")));
+    assert!(!lab.model.first_group().has_other_primary());
     assert!(lab.value("rule = FIRST 1 (s1)"));
 }
 
@@ -162,7 +169,7 @@ fn commits_left_on_another_server_are_reported() {
     let mut lab = two_primaries();
     lab.command("target s1");
     assert!(lab.logged("2 commits still wait on p; the writer moved on and won't learn what becomes of them"));
-    assert_eq!(lab.model.first().serving(), Some(&name("s1")));
+    assert_eq!(lab.model.first_group().write_target_name(), Some(&name("s1")));
     assert!(lab.value("waiting = 0") && lab.value("rule = off"));
 }
 
@@ -175,7 +182,7 @@ fn commit_waits_only_for_required_standbys() {
             lab.command_ok(fault);
         }
         lab.observe_all(rule, silent);
-        let mut p = lab.model.first().node(&name("p")).unwrap().sample.clone().unwrap();
+        let mut p = lab.model.first_group().node(&name("p")).unwrap().sample.clone().unwrap();
         p.senders.retain(|r| !gone.contains(&r.name.as_str()));
         lab.observe("p", p);
         lab.needs()
@@ -212,10 +219,14 @@ fn wait_is_shown_when_long_or_blocked() {
         lab.waiting(&[age]);
         lab.in_flight(&[u64::try_from(age).unwrap()]);
         lab.wait_ms(200);
-        assert_eq!((lab.model.first().blocked_commits(), lab.model.first().waiting().len()), (vec![], 1), "{age}");
+        assert_eq!(
+            (lab.model.first_group().blocked_commits(), lab.model.first_group().commits_awaiting_standby().len()),
+            (vec![], 1),
+            "{age}"
+        );
     }
     lab.waiting(&[700, 20]);
-    assert_eq!(lab.model.first().blocked_commits().len(), 1, "the one that is long");
+    assert_eq!(lab.model.first_group().blocked_commits().len(), 1, "the one that is long");
     assert!(
         lab.last_message().contains("1 commit waits for a synchronous standby (1 of s1, s2)"),
         "{}",
@@ -226,7 +237,7 @@ fn wait_is_shown_when_long_or_blocked() {
     // Blocked by a fault: reported without delay.
     lab.command_ok("cut p | s1 s2");
     lab.waiting(&[20]);
-    assert_eq!(lab.model.first().blocked_commits().len(), 1);
+    assert_eq!(lab.model.first_group().blocked_commits().len(), 1);
     assert!(
         lab.last_message().contains("1 commit waits for a synchronous standby (1 of s1, s2)"),
         "{}",
@@ -241,10 +252,10 @@ fn no_commit_waits_on_a_stopped_server() {
     lab.observe_all("ANY 1 (s1, s2)", &[]);
     lab.command_ok("cut p | s1 s2");
     lab.waiting(&[900, 900]);
-    assert_eq!(lab.model.first().blocked_commits().len(), 2);
+    assert_eq!(lab.model.first_group().blocked_commits().len(), 2);
     lab.command_ok("kill p");
     lab.wait_ms(3_000);
-    assert_eq!(lab.model.first().blocked_commits(), vec![]);
+    assert_eq!(lab.model.first_group().blocked_commits(), vec![]);
 }
 
 /// What the writer alone knows of: the server's answers can't come.
@@ -252,13 +263,13 @@ fn no_commit_waits_on_a_stopped_server() {
 fn missing_reply_is_a_wait_when_long_or_the_link_is_cut() {
     let mut lab = Lab::live(2);
     lab.in_flight(&[120]);
-    assert_eq!(lab.model.first().blocked_commits(), []);
+    assert_eq!(lab.model.first_group().blocked_commits(), []);
     lab.in_flight(&[620]);
-    assert_eq!(lab.model.first().blocked_commits().len(), 1);
+    assert_eq!(lab.model.first_group().blocked_commits().len(), 1);
     lab.in_flight(&[120]);
     lab.command_ok("cut client p");
     assert_eq!(
-        lab.model.first().blocked_commits().iter().map(|w| (w.client.as_str(), w.listed)).collect::<Vec<_>>(),
+        lab.model.first_group().blocked_commits().iter().map(|w| (w.client.as_str(), w.listed)).collect::<Vec<_>>(),
         [("client 1", false)]
     );
 }
@@ -269,7 +280,12 @@ fn no_standby_is_caught_up_with_a_dead_primary() {
     let mut lab = Lab::live(2);
     lab.command_ok("kill p");
     let behind = |lab: &Lab| {
-        lab.model.first().replication_status().into_iter().map(|r| (r.behind, r.lag_us, r.idle)).collect::<Vec<_>>()
+        lab.model
+            .first_group()
+            .replication_status()
+            .into_iter()
+            .map(|r| (r.behind, r.lag_us, r.idle))
+            .collect::<Vec<_>>()
     };
     assert_eq!(behind(&lab), [(None, None, false); 2]);
     lab.wait_ms(500);
@@ -283,9 +299,9 @@ fn no_standby_is_caught_up_with_a_dead_primary() {
 #[test]
 fn standbys_follow_where_there_are_any() {
     let mut lab = Lab::live(1);
-    assert!(lab.model.first().describe_rule().contains("Standbys follow later"));
+    assert!(lab.model.first_group().describe_rule().contains("Standbys follow later"));
     lab.observe("p", primary_with_rule(""));
-    let words = lab.model.first().describe_rule();
+    let words = lab.model.first_group().describe_rule();
     assert!(words.contains("No standby is connected") && !words.contains("follow"), "{words}");
 }
 
@@ -296,7 +312,7 @@ fn rule_status_names_its_server() {
     lab.command("sync off");
     lab.complete_last(OpOutput::Rule { names: String::new() });
     assert_eq!(lab.last_message(), "the rule is off: commits return when p has flushed them");
-    let words = lab.model.first().describe_rule();
+    let words = lab.model.first_group().describe_rule();
     assert!(
         words.starts_with("A commit returns when p has flushed it. Standbys follow later. If p dies and"),
         "{words}"
@@ -315,7 +331,7 @@ fn rule_status_names_its_server() {
     // s1 is the lab's primary; here it is a name like any other.
     lab.command_ok("freeze p");
     let words = "p is frozen: connections stay open, and no commit returns until p is thawed or the clients go to another server";
-    assert!(lab.model.first().describe_rule().starts_with(words), "{}", lab.model.first().describe_rule());
+    assert!(lab.model.first_group().describe_rule().starts_with(words), "{}", lab.model.first_group().describe_rule());
 }
 
 /// A namesake on the server where the clients are is reported there, and not of the lab's primary.
@@ -342,12 +358,12 @@ fn namesake_is_reported_on_the_server_the_clients_use() {
     );
     let text = "Another connection to p is called s2 too, and PostgreSQL counts both.";
     assert!(lab.logged(text), "{}", lab.last_message());
-    let words = lab.model.first().describe_rule();
+    let words = lab.model.first_group().describe_rule();
     assert!(words.contains(text) && words.contains("any 1 of s1, s2, another s2"), "{words}");
     assert!(!words.contains("None answers"), "{words}");
     assert_eq!(lab.needs(), ("another s2".to_owned(), false));
     lab.command("target s1");
-    assert!(!lab.model.first().describe_rule().contains(text), "s1 has no such connection");
+    assert!(!lab.model.first_group().describe_rule().contains(text), "s1 has no such connection");
 }
 
 /// If the writer is pinned to a server, another primary doesn't help.
@@ -369,7 +385,7 @@ fn commits_of_a_frozen_primary_may_continue_elsewhere() {
     let mut lab = Lab::live(2);
     lab.command_ok("freeze p");
     let words = "p is frozen: connections stay open, and no commit returns until p is thawed or a standby is promoted.";
-    assert_eq!(lab.model.first().describe_rule(), words);
+    assert_eq!(lab.model.first_group().describe_rule(), words);
 }
 
 /// No heartbeat comes from or through a frozen node, so its absence starts no countdown.
@@ -388,7 +404,11 @@ fn no_countdown_when_no_heartbeat_can_arrive() {
             sample
         };
         lab.observe("s2", quiet(2_000));
-        assert_eq!(lab.model.first().receiver_countdown(lab.model.first().node(&name("s2")).unwrap()), None, "{fault}");
+        assert_eq!(
+            lab.model.first_group().receiver_countdown(lab.model.first_group().node(&name("s2")).unwrap()),
+            None,
+            "{fault}"
+        );
     }
 }
 

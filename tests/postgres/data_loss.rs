@@ -95,7 +95,7 @@ async fn fail_over<R: Runtime>(harness: &mut Harness<R>, before_promotion: &[&st
 async fn verify<R: Runtime>(harness: &mut Harness<R>) -> Report {
     harness.quiesce_writer().await;
     harness.command("verify").await;
-    let report = Report::of(harness.model());
+    let report = Report::from_group(harness.model());
     assert_eq!(report.verdict, "sound", "{:?}", report.findings);
     report
 }
@@ -185,7 +185,7 @@ async fn a_synchronous_rule_loses_nothing<R: Runtime>(mut harness: Harness<R>) {
     harness.command("sync first 1 (s1)").await;
     wait_for_writes(&mut harness, 1_000).await;
     harness.command("cut p s1").await;
-    harness.until_true("all clients wait", |m| m.waiting().len() == 8).await;
+    harness.until_true("all clients wait", |m| m.commits_awaiting_standby().len() == 8).await;
     let report = fail_over(&mut harness, &[]).await;
     assert_eq!((report.writes.lost, report.writes.acked_with_warning), (0, 0));
     assert!(report.writes.unknown >= 8, "those that waited got no answer: {:?}", report.writes);
@@ -215,7 +215,7 @@ async fn missing_guaranteed_write_fails_the_verdict<R: Runtime>(mut harness: Har
     assert!(agree_on(&mut harness, "p", &report).await.is_empty());
     harness.psql("p", &format!("DELETE FROM replab.writes WHERE client = {client} AND seq = {seq}")).await;
     harness.command("verify").await;
-    let report = Report::of(harness.model());
+    let report = Report::from_group(harness.model());
     let findings = ["1 lost write was guaranteed by the synchronous rule"];
     assert_eq!((report.verdict.as_str(), &report.findings[..]), ("broken", &findings.map(str::to_owned)[..]));
     assert!(!report.is_success(), "the exit code hangs on this");
@@ -230,7 +230,7 @@ async fn all_wait_behind_a_cut<R: Runtime>(harness: &mut Harness<R>) {
     harness.command("sync first 1 (s1)").await;
     wait_for_writes(harness, 500).await;
     harness.command("cut p | s1 s2").await;
-    harness.until_true("all clients wait", |m| m.waiting().len() == 8).await;
+    harness.until_true("all clients wait", |m| m.commits_awaiting_standby().len() == 8).await;
 }
 
 async fn waits_that_were_cancelled_are_lost<R: Runtime>(mut harness: Harness<R>) {
@@ -299,7 +299,7 @@ async fn lesson_07_loss_matches_psql<R: Runtime>(mut harness: Harness<R>) {
             m.shared.script.as_ref().is_some_and(replab::model::lessons::script::Script::is_over)
         })
         .await;
-    let report = Report::of(harness.model());
+    let report = Report::from_group(harness.model());
     assert!(report.steps.iter().all(|s| s.ok), "{:#?}", report.steps);
     let kept = report.steps.iter().find(|s| s.detail.starts_with("lost = 0: it is 0"));
     assert!(kept.is_some(), "under FIRST 1 nothing is lost");
@@ -314,23 +314,23 @@ async fn lesson_07_loss_matches_psql<R: Runtime>(mut harness: Harness<R>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn reinitialised_data_directory_ends_the_run() {
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with(2), flat_out()).await else { return };
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), flat_out()).await else { return };
     harness.until_true("acked writes", |m| acked(m) > 100).await;
     harness.quiesce_writer().await;
     harness.command("stop p").await;
     let (lab, p) = (harness.session.context.clone(), name("p"));
     harness.empty_data("p").await;
-    lab.runtime.put(&p, &[conf::superuser_file(&lab.passwords)]).await.unwrap();
+    lab.runtime.write_files(&p, &[conf::superuser_password_file(&lab.passwords)]).await.unwrap();
     let made = lab.runtime.run(&p, &conf::initdb_job(&lab.key)).await.unwrap();
     assert_eq!(made.code, Some(0), "{}", made.output);
-    lab.runtime.put(&p, &conf::fresh_files(&p, &lab.passwords, &[], &[])).await.unwrap();
+    lab.runtime.write_files(&p, &conf::files_after_initdb(&p, &lab.passwords, &[], &[])).await.unwrap();
     drop(lab);
     harness.command("start p").await;
     let text = |m: Model| m.shared.journal.entries().filter(|e| e.text.contains("p is another cluster now")).count();
     harness.until_true("the lab to say so", |m| text(m) > 0).await;
     harness.command("verify").await;
     assert_eq!(text(harness.model()), 1, "{}", harness.journal());
-    let report = Report::of(harness.model());
+    let report = Report::from_group(harness.model());
     assert_eq!((report.verdict.as_str(), report.writes.lost, report.writes.stranded), ("unknown", 0, 0));
     assert!(report.error.is_some_and(|why| why.starts_with("p is another cluster now")));
     assert_eq!(harness.run_to_end().await, replab::cli::exit::ENGINE);

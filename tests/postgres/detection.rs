@@ -41,7 +41,8 @@ async fn noticed<R: Runtime>(harness: &mut Harness<R>, countdown: TimeoutCountdo
     let mut counting = BTreeSet::new();
     // The silence of interest lasts five seconds; a shorter one is just a busy server.
     let really = |c: &TimeoutCountdown| c.silent_ms > 2_000;
-    let mut on_sample = |m: Model| counting.extend(m.countdowns().into_iter().filter(really).map(|c| c.by.to_string()));
+    let mut on_sample =
+        |m: Model| counting.extend(m.link_timeout_countdowns().into_iter().filter(really).map(|c| c.by.to_string()));
     while harness.psql_while(countdown.by.as_str(), rows, &mut on_sample).await.as_deref() != Ok("0") {
         assert!(began.elapsed() < DEADLINE, "{} doesn't give up\n{}", countdown.by, harness.journal());
     }
@@ -58,14 +59,14 @@ async fn streams_again<R: Runtime>(harness: &mut Harness<R>) {
     let streams = |m: Model| m.standby_status(s1(m)).link == LinkStatus::Connected("streaming".into());
     let sampled = |m: Model| m.node(&name("p")).unwrap().seen > Some(from);
     harness.until_true("s1 to stream", |m| sampled(m) && streams(m)).await;
-    harness.until_true("nothing to count down", |m| m.countdowns().is_empty()).await;
+    harness.until_true("nothing to count down", |m| m.link_timeout_countdowns().is_empty()).await;
 }
 
 async fn a_cut_link_is_noticed_when_the_countdown_says<R: Runtime>(mut harness: Harness<R>) {
     harness.command("set wal_sender_timeout 5s").await;
     harness.command("set wal_receiver_timeout 5s").await;
     harness.until_true("an acked write", |m| m.ledger.counts().acked > 20).await;
-    harness.until_true("nothing to count down", |m| m.countdowns().is_empty()).await;
+    harness.until_true("nothing to count down", |m| m.link_timeout_countdowns().is_empty()).await;
     harness.command("cut p s1").await;
     let sender = harness.until("the sender's countdown", |m| m.sender_countdown(s1(m))).await;
     assert_eq!(harness.psql("p", SENDER).await, "1", "PostgreSQL still calls it streaming");
@@ -82,7 +83,7 @@ async fn a_cut_link_is_noticed_when_the_countdown_says<R: Runtime>(mut harness: 
     assert!(harness.model().sender_countdown(s1(harness.model())).is_none(), "a frozen primary times out no standby");
     assert_eq!(noticed(&mut harness, receiver, RECEIVER).await, "s1 s2");
     harness.command("thaw p").await;
-    harness.until_true("nothing to count down", |m| m.countdowns().is_empty()).await;
+    harness.until_true("nothing to count down", |m| m.link_timeout_countdowns().is_empty()).await;
     harness.close().await;
 }
 
@@ -110,19 +111,20 @@ async fn one_way_cut_is_noticed_on_one_side<R: Runtime>(mut harness: Harness<R>)
 /// What the failure detector says at some moment of its countdown, against the moment at which it does take the primary for dead.
 async fn check_detector_countdown<R: Runtime>(mut harness: Harness<R>, fault: &str, cause: FailoverCause) {
     harness.command("auto-failover on timeout 3s no-fence").await;
-    let seen = |m: Model| ["p", "s1", "s2"].iter().all(|n| m.detector.last_good(&name(n)).is_some());
+    let seen = |m: Model| ["p", "s1", "s2"].iter().all(|n| m.detector.last_answered_at(&name(n)).is_some());
     harness.until_true("the first probes", seen).await;
     harness.until_true("acked writes", |m| m.ledger.counts().acked > 20).await;
-    harness.until_true("nothing to count down", |m| m.fails_over_in().is_none()).await;
+    harness.until_true("nothing to count down", |m| m.ms_until_failover().is_none()).await;
     harness.command(fault).await;
-    let (from, (reported, left)) = harness.until("the countdown", |m| Some((m.shared.now, m.fails_over_in()?))).await;
+    let (from, (reported, left)) =
+        harness.until("the countdown", |m| Some((m.shared.now, m.ms_until_failover()?))).await;
     let detected = harness.until("the failover", |m| m.handovers.last()?.detected).await;
     let took = Duration::from_millis(detected.ms_since(from));
     println!("{fault}: after {took:?}; the countdown showed {left} ms ({reported:?})");
     assert_eq!((reported, harness.model().handovers[0].kind), (cause, HandoverKind::Failover(cause)));
     assert!(left < 3_000, "it counts from the last good answer: {left} ms");
     assert!(took.abs_diff(Duration::from_millis(left)) < SLACK, "it took {took:?}, not {left} ms");
-    harness.until_true("the end of it", |m| m.handover().is_none()).await;
+    harness.until_true("the end of it", |m| m.active_handover().is_none()).await;
     let handover = harness.model().handovers[0].clone();
     assert!(handover.exact && handover.failed.is_none(), "{handover:?}\n{}", harness.journal());
     harness.close().await;

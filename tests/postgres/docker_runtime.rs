@@ -51,10 +51,10 @@ fn template(mark: &str) -> TemplateSpec {
 
 impl Lab {
     fn new(engine: &Engine, image: &docker::Image, through: &Engine) -> Self {
-        let owner = owner::current(owner::new_lab_id());
+        let owner = owner::this_process_as_owner(owner::new_lab_id());
         let runtime = DockerRuntime::new(owner.clone(), through.clone(), image.clone());
-        let events = runtime.events().expect("taken once");
-        assert!(runtime.events().is_none());
+        let events = runtime.take_event_receiver().expect("taken once");
+        assert!(runtime.take_event_receiver().is_none());
         let socket = engine.socket().to_string_lossy().into_owned();
         let bare = bollard::Docker::connect_with_unix(&socket, 30, bollard::API_DEFAULT_VERSION).expect("a socket");
         let (template, engine) = (template(&owner.lab), engine.clone());
@@ -72,13 +72,13 @@ impl Lab {
 
     async fn prepare(&self) {
         let (progress, _phases) = mpsc::unbounded_channel();
-        self.runtime.prepare(std::slice::from_ref(&self.template), &progress).await.expect("a template");
+        self.runtime.prepare_templates(std::slice::from_ref(&self.template), &progress).await.expect("a template");
         self.remember();
     }
 
     /// The template image is this test's own, and goes with it.
     fn remember(&self) {
-        self.image.get_or_init(|| self.runtime.template_image().expect("prepared"));
+        self.image.get_or_init(|| self.runtime.template_image_id().expect("prepared"));
     }
 
     async fn up(&self, node: &NodeName) {
@@ -130,7 +130,7 @@ impl Lab {
 
     /// How many containers and networks of this lab are on the engine.
     async fn left(&self) -> usize {
-        let all = docker::leftovers(&self.engine, owner::alive).await.expect("a list");
+        let all = docker::list_leftovers(&self.engine, owner::is_alive).await.expect("a list");
         all.iter().filter(|one| one.owner.as_ref().is_some_and(|owner| owner.lab == self.owner.lab)).count()
     }
 
@@ -150,12 +150,12 @@ impl Drop for Lab {
                 let options = RemoveContainerOptions { force: true, v: true, link: false };
                 let _ = bare.remove_container(&id, Some(options)).await;
             }
-            for left in docker::leftovers(&engine, owner::alive).await.expect("a list") {
+            for left in docker::list_leftovers(&engine, owner::is_alive).await.expect("a list") {
                 if left.owner.as_ref().is_some_and(|owner| owner.lab == lab) {
                     docker::remove(&engine, &left).await.expect("removed");
                 }
             }
-            let templates = docker::templates(&engine).await.expect("a list");
+            let templates = docker::list_cached_images(&engine).await.expect("a list");
             for template in templates.iter().filter(|one| Some(&one.id) == image.as_ref()) {
                 docker::remove(&engine, template).await.expect("removed");
             }
@@ -243,25 +243,25 @@ async fn template_is_created_once(lab: &Lab, engine: &Engine, image: &docker::Im
     let other = DockerRuntime::new(owner, engine.clone(), image.clone());
     let (progress, mut text) = mpsc::unbounded_channel();
     let (one, two) = tokio::join!(
-        lab.runtime.prepare(std::slice::from_ref(&lab.template), &progress),
-        other.prepare(std::slice::from_ref(&lab.template), &progress)
+        lab.runtime.prepare_templates(std::slice::from_ref(&lab.template), &progress),
+        other.prepare_templates(std::slice::from_ref(&lab.template), &progress)
     );
     one.expect("a template");
     two.expect("the same template");
     lab.remember();
     println!("template made by one of two in {:?}", begun.elapsed());
-    assert!(lab.runtime.template_image().is_some());
-    assert_eq!(lab.runtime.template_image(), other.template_image());
+    assert!(lab.runtime.template_image_id().is_some());
+    assert_eq!(lab.runtime.template_image_id(), other.template_image_id());
     other.destroy_all().await.expect("its network removed");
     assert!(text.recv().await.is_some_and(|phase| phase.contains("template")));
     let begun = Instant::now();
     lab.prepare().await;
     println!("prepared again in {:?}", begun.elapsed());
     assert_eq!(
-        replab::runtime::versions::major_of(&lab.runtime.postgres()),
+        replab::runtime::versions::major_of(&lab.runtime.postgres_version()),
         Some(image.major),
         "{}",
-        lab.runtime.postgres()
+        lab.runtime.postgres_version()
     );
 }
 
@@ -288,7 +288,7 @@ async fn copies_start(lab: &Lab) {
 /// If the engine's directory isn't visible, free space is read through a container. Both methods agree here.
 async fn free_space_methods_agree(lab: &Lab) {
     let seen = lab.runtime.free_bytes().await.expect("the engine is on this machine");
-    let inside = lab.runtime.free_bytes_from_inside().await.expect("a container runs");
+    let inside = lab.runtime.free_bytes_in_containers().await.expect("a container runs");
     assert!(seen > 0 && seen.abs_diff(inside) < 4 << 30, "{seen} and {inside}");
 }
 
@@ -369,10 +369,10 @@ async fn fresh_node(lab: &Lab) {
 
 async fn addresses_work(lab: &Lab) {
     let p = name("p");
-    let peer = lab.runtime.peer_address(&p).await.expect("an address");
+    let peer = lab.runtime.relay_dial_target(&p).await.expect("an address");
     let DialTarget::Tcp(peer) = peer else { panic!("{peer:?} is not an address") };
     tokio::net::TcpStream::connect(peer).await.expect("the container's own address answers");
-    let (site, host) = lab.runtime.relay_host().await.expect("an address");
+    let (site, host) = lab.runtime.relay_site_and_host().await.expect("an address");
     let RelaySite::Host(listen_address) = site else { panic!("{site:?} isn't on the host") };
     let listener = tokio::net::TcpListener::bind(listen_address.address()).await.expect("the gateway is ours");
     let port = listener.local_addr().expect("bound").port();
@@ -391,13 +391,13 @@ async fn addresses_work(lab: &Lab) {
 async fn decoys_survive(lab: &mut Lab, image: &docker::Image) {
     let near = format!("replab-{}-zz", lab.owner.lab);
     let one = lab.decoy(&near, &image.id).await;
-    let inherits = lab.runtime.template_image().expect("prepared");
+    let inherits = lab.runtime.template_image_id().expect("prepared");
     let two = lab.decoy(&format!("{near}2"), &inherits).await;
-    let all = docker::leftovers(&lab.engine, owner::alive).await.expect("a list");
+    let all = docker::list_leftovers(&lab.engine, owner::is_alive).await.expect("a list");
     let ours: Vec<_> = all.iter().filter(|one| one.owner.as_ref() == Some(&lab.owner)).collect();
     assert_eq!(ours.len(), 5, "four containers and a network: {ours:?}");
     assert!(ours.iter().all(|one| one.alive));
-    let template = docker::templates(&lab.engine).await.expect("a list");
+    let template = docker::list_cached_images(&lab.engine).await.expect("a list");
     assert!(template.iter().any(|one| one.id == inherits));
     lab.runtime.destroy(&name("b")).await.expect("destroyed");
     lab.runtime.destroy(&name("b")).await.expect("again is fine");
@@ -433,7 +433,7 @@ impl Lab {
     async fn helper_from(&self, image: &str) -> (Leftover, bollard::models::ContainerInspectResponse) {
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            for left in docker::leftovers(&self.engine, owner::alive).await.expect("a list") {
+            for left in docker::list_leftovers(&self.engine, owner::is_alive).await.expect("a list") {
                 // It may be gone by now.
                 let Ok(found) = self.bare.inspect_container(&left.id, None).await else { continue };
                 let is_node = left.kind == "container" && is_labelled(&found, "replab.node");

@@ -40,7 +40,9 @@ async fn all_wait<R: Runtime>(harness: &mut Harness<R>) {
     harness.until_psql("p", waiting, &CLIENTS.to_string()).await;
     // The server's view and the ledger arrive separately, in either order, and while commits are slow every client has one in flight too.
     harness.sync_ledger().await;
-    let all = |m: Model| m.waiting().len() == CLIENTS as usize && m.ledger.counts().pending == u64::from(CLIENTS);
+    let all = |m: Model| {
+        m.commits_awaiting_standby().len() == CLIENTS as usize && m.ledger.counts().pending == u64::from(CLIENTS)
+    };
     harness.until_true("all clients to wait", all).await;
 }
 
@@ -50,7 +52,7 @@ async fn assert_all_blocked<R: Runtime>(harness: &mut Harness<R>, ms: u64, what:
     let (since, before) = (harness.model().shared.now, acked(harness.model()));
     harness.until_true("time to pass", |m| m.shared.now.ms_since(since) > ms).await;
     assert_eq!(acked(harness.model()), before, "{what}: a commit returned\n{}", harness.journal());
-    assert_eq!(harness.model().waiting().len(), CLIENTS as usize, "{what}");
+    assert_eq!(harness.model().commits_awaiting_standby().len(), CLIENTS as usize, "{what}");
 }
 
 async fn commits_return<R: Runtime>(harness: &mut Harness<R>, what: &str) {
@@ -211,7 +213,7 @@ async fn client_disconnects<R: Runtime>(harness: &mut Harness<R>) {
     harness.command("pause").await;
     harness.command("target s2").await;
     harness.until_true("no answer", |m| m.ledger.counts().pending == 0).await;
-    let gone = replab::model::work::ledger::minus(&harness.model().ledger.unknown, &before);
+    let gone = replab::model::work::ledger::ids_difference(&harness.model().ledger.unknown, &before);
     assert_eq!(gone.values().map(replab::model::basics::ranges::Ranges::count).sum::<u64>(), u64::from(CLIENTS));
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
     assert_eq!(harness.psql("p", waiting).await, CLIENTS.to_string(), "they keep waiting");

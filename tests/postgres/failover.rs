@@ -98,7 +98,7 @@ async fn check_timings<R: Runtime>(harness: &mut Harness<R>) -> f64 {
     let parts = [split.detection_ms, split.election_ms, split.promotion_ms, split.first_ack_ms];
     let sum: f64 = parts.iter().map(|p| p.expect("every part is known")).sum();
     let rto = split.rto_ms.unwrap();
-    println!("{}", last_handover(harness.model()).summary().unwrap());
+    println!("{}", last_handover(harness.model()).timing_summary().unwrap());
     assert!((sum - rto).abs() < 0.01, "{split:?}");
     rto
 }
@@ -147,7 +147,7 @@ async fn manual_and_automatic_failover<R: Runtime>(mut harness: Harness<R>) {
 }
 
 fn first_probe(m: Model, node: &str) -> bool {
-    m.detector.last_good(&name(node)).is_some()
+    m.detector.last_answered_at(&name(node)).is_some()
 }
 
 async fn an_election_waits_for_enough_answers<R: Runtime>(mut harness: Harness<R>) {
@@ -169,7 +169,7 @@ async fn an_election_waits_for_enough_answers<R: Runtime>(mut harness: Harness<R
     harness.until_true("the first probe", |m| first_probe(m, "p")).await;
     wait_for_writes(&mut harness, 100).await;
     harness.command("kill p").await;
-    harness.until_true("a waiting election", |m| m.handover().is_some_and(|h| h.waits_for == ["s1"])).await;
+    harness.until_true("a waiting election", |m| m.active_handover().is_some_and(|h| h.waits_for == ["s1"])).await;
     assert_eq!(harness.psql("s2", "SELECT pg_is_in_recovery()").await, "t", "no node is promoted meanwhile");
     // A primary that returns meanwhile isn't killed, and remains the primary.
     harness.command("start p").await;
@@ -178,7 +178,9 @@ async fn an_election_waits_for_enough_answers<R: Runtime>(mut harness: Harness<R
     harness.until_true("the first probe", |m| first_probe(m, "p")).await;
     wait_for_writes(&mut harness, 100).await;
     harness.command("kill p").await;
-    harness.until_true("another waiting election", |m| m.handover().is_some_and(|h| h.waits_for == ["s1"])).await;
+    harness
+        .until_true("another waiting election", |m| m.active_handover().is_some_and(|h| h.waits_for == ["s1"]))
+        .await;
     harness.command("start s1").await;
     harness.until_true("another primary", |m| m.primary == Some(name("s2"))).await;
     check_timings(&mut harness).await;
@@ -211,7 +213,7 @@ async fn silent_and_cut_off_primaries<R: Runtime>(mut harness: Harness<R>) {
     harness.command(&format!("cut {now} {other}")).await;
     harness.until_true("a third primary", |m| m.handovers.len() == 2 && last_handover(m).reported).await;
     check_timings(&mut harness).await;
-    let is_primary = |m: Model| m.primary_node().is_some_and(|n| n.role() == Some(Role::Primary) && n.answers());
+    let is_primary = |m: Model| m.primary_node().is_some_and(|n| n.role() == Some(Role::Primary) && n.is_responding());
     harness.until_true("it to answer", is_primary).await;
     wait_for_writes(&mut harness, 100).await;
     let lost = lost(&mut harness).await;
@@ -253,11 +255,13 @@ async fn without_fencing_two_primaries_remain<R: Runtime>(mut harness: Harness<R
     harness.until_true("the first probes", |m| ["p", "s1", "s2"].iter().all(|n| first_probe(m, n))).await;
     wait_for_writes(&mut harness, 100).await;
     harness.command("cut p | s1 s2").await;
-    harness.until_true("another primary", |m| m.handovers.len() == 1 && m.handover().is_none()).await;
+    harness.until_true("another primary", |m| m.handovers.len() == 1 && m.active_handover().is_none()).await;
     assert_eq!(last_handover(harness.model()).failed, None, "{}", harness.journal());
     let now = harness.model().primary.clone().unwrap();
     assert_ne!(now, name("p"));
-    harness.until_true("p as a second primary", |m| m.split_brain().is_some_and(|all| all.contains(&&name("p")))).await;
+    harness
+        .until_true("p as a second primary", |m| m.split_brain_primaries().is_some_and(|all| all.contains(&&name("p"))))
+        .await;
     assert_eq!(harness.model().primary, Some(now.clone()));
     for node in ["p", now.as_str()] {
         assert_eq!(harness.psql(node, "SELECT pg_is_in_recovery()").await, "f");
@@ -303,7 +307,7 @@ async fn allowed_loss_lets_the_election_proceed<R: Runtime>(mut harness: Harness
     harness.command("kill p").await;
     until_logged(&mut harness, "could be lost (`failover allow-loss` continues without them)").await;
     harness.command("failover allow-loss").await;
-    harness.until_true("s2 to take over", |m| m.primary == Some(name("s2")) && m.handover().is_none()).await;
+    harness.until_true("s2 to take over", |m| m.primary == Some(name("s2")) && m.active_handover().is_none()).await;
     harness.command("auto-failover off").await;
     until_logged(&mut harness, "acknowledged writes may be lost: only 1 of the 2 required standbys answered").await;
     let kept: u64 = harness.psql("s2", ROWS).await.parse().unwrap();

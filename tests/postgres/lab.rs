@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::support::harness::{DEADLINE, Harness, name};
 use replab::model::Model;
-use replab::model::commands::{Origin, Rate};
+use replab::model::commands::{CommandOrigin, Rate};
 use replab::model::lab::messages::WriterPlan;
 use replab::model::nodes::sample::NodeState;
 use replab::model::nodes::sql_result::SessionState;
@@ -92,7 +92,7 @@ async fn lag_matches_a_row_probe<R: Runtime>(mut harness: Harness<R>) {
 }
 
 async fn all_clients_wait<R: Runtime>(harness: &mut Harness<R>) {
-    harness.until_true("all clients to wait", |m| m.waiting().len() == 4).await;
+    harness.until_true("all clients to wait", |m| m.commits_awaiting_standby().len() == 4).await;
     harness.until_psql("p", WAITING, "4").await;
 }
 
@@ -120,7 +120,7 @@ async fn quiesce<R: Runtime>(harness: &mut Harness<R>) -> u64 {
 /// Runs a command and waits for its effect. Returns the time from request to observation.
 async fn seen_after<R: Runtime>(harness: &mut Harness<R>, command: &str, seen: impl Fn(Model) -> bool) -> Duration {
     let began = Instant::now();
-    harness.session.submit(command.parse().unwrap(), Origin::User);
+    harness.session.submit(command.parse().unwrap(), CommandOrigin::User);
     harness.until_true(command, seen).await;
     let took = began.elapsed();
     println!("{command}: seen after {} ms", took.as_millis());
@@ -146,7 +146,7 @@ fn median(mut times: Vec<Duration>) -> Duration {
 /// Changes the rule so that commits which wait are let go; from the reload, as the server reports it, to the lab showing them released.
 async fn released_after<R: Runtime>(harness: &mut Harness<R>, command: &str) -> Duration {
     let waited = acked(harness.model());
-    harness.session.submit(command.parse().unwrap(), Origin::User);
+    harness.session.submit(command.parse().unwrap(), CommandOrigin::User);
     harness.until_true(command, |m| acked(m) >= waited + 4).await;
     let shown = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     harness.until_true("its end", |m| m.shared.ops.is_empty()).await;
@@ -420,7 +420,7 @@ async fn reset_restores_the_initial_state<R: Runtime>(mut harness: Harness<R>) {
 /// terminated anything.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn session_end_reason_comes_from_the_server() {
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with(1), steady()).await else { return };
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(1), steady()).await else { return };
     for session in ["a", "b"] {
         harness.command(&format!("sql p:{session} SELECT pg_backend_pid()")).await;
     }

@@ -38,7 +38,7 @@ macro_rules! with_sidecar {
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn $name() {
                 let writer = WriterPlan { clients: 4, rate: Rate::PerSecond(100), ..WriterPlan::default() };
-                if let Some(stage) = Harness::in_docker_with_sidecar(18, Topology::primary_with(2), writer).await {
+                if let Some(stage) = Harness::in_docker_with_sidecar(18, Topology::primary_with_standbys(2), writer).await {
                     super::$name(stage).await;
                 }
             })*
@@ -78,7 +78,7 @@ async fn stop_traffic<R: Runtime>(harness: &mut Harness<R>) {
 /// connections, which have to work whatever is broken between the nodes; the heartbeat would write over it.
 async fn probe<R: Runtime>(harness: &mut Harness<R>, standby: &str, limit: Duration) -> Option<Duration> {
     let lab = harness.session.context.clone();
-    let (p, s) = (lab.control(&name("p")).unwrap(), lab.control(&name(standby)).unwrap());
+    let (p, s) = (lab.control_connection(&name("p")).unwrap(), lab.control_connection(&name(standby)).unwrap());
     let work = async {
         let beat = fastrand::i64(1..i64::MAX);
         let began = Instant::now();
@@ -143,7 +143,7 @@ async fn cuts_both_ways_and_one_way<R: Runtime>(mut harness: Harness<R>) {
     arrives(&mut harness, &["s1"]).await;
     assert_eq!(harness.psql("p", &row("flush_lsn")).await, text, "s1's word came through the cut");
     harness.command("write").await;
-    harness.until_true("a commit that waits", |m| m.waiting().len() == 1).await;
+    harness.until_true("a commit that waits", |m| m.commits_awaiting_standby().len() == 1).await;
     assert!(harness.psql("s1", "SELECT pg_last_wal_replay_lsn()").await > text);
     let before = acked(harness.model());
     harness.command("heal s1 -> p").await;
@@ -166,7 +166,7 @@ async fn refusals_isolation_and_groups<R: Runtime>(mut harness: Harness<R>) {
     arrives(&mut harness, &["s1"]).await;
 
     harness.command("isolate s1").await;
-    assert_eq!(harness.model().shared.links.isolated(harness.model().names()), [LinkEnd::from(name("s1"))]);
+    assert_eq!(harness.model().shared.links.isolated_ends(harness.model().node_names()), [LinkEnd::from(name("s1"))]);
     blocked(&mut harness, &["s1"]).await;
     arrives(&mut harness, &["s2"]).await;
     harness.command("heal s1").await;
@@ -295,7 +295,8 @@ async fn reused_address_is_not_mistaken_for_a_stopped_node<R: Runtime>(mut harne
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn externally_started_node_is_reached_at_its_new_address() {
-    let Some(mut harness) = Harness::in_docker(17, Topology::primary_with(2), WriterPlan::default()).await else {
+    let Some(mut harness) = Harness::in_docker(17, Topology::primary_with_standbys(2), WriterPlan::default()).await
+    else {
         return;
     };
     let engine = crate::support::env::raw_engine().await.expect("an engine");
@@ -356,7 +357,7 @@ async fn client_link_faults<R: Runtime>(mut harness: Harness<R>) {
     harness.command("heartbeat off").await;
     arrives(&mut harness, &["s1"]).await;
     harness.command("isolate p").await;
-    assert_eq!(harness.model().shared.links.isolated(harness.model().names()), [LinkEnd::from(name("p"))]);
+    assert_eq!(harness.model().shared.links.isolated_ends(harness.model().node_names()), [LinkEnd::from(name("p"))]);
     harness.command("heal p").await;
     let healed = acked(harness.model());
     harness.until_true("writes at last", |m| acked(m) > healed + 20).await;
@@ -367,7 +368,7 @@ async fn client_link_faults<R: Runtime>(mut harness: Harness<R>) {
 
 /// What the quantities of the clients' link to p say: bytes, messages, round trips.
 fn counted(m: Model) -> Option<[u64; 3]> {
-    let now = |quantity: &str| match format!("{quantity}(p) >= 0").parse::<Condition>().unwrap().check(m).1 {
+    let now = |quantity: &str| match format!("{quantity}(p) >= 0").parse::<Condition>().unwrap().holds_with_value(m).1 {
         QuantityValue::Number(n) => Some(n as u64),
         _ => None,
     };

@@ -82,7 +82,7 @@ async fn run(major: u32, seed: u64) {
     harness.command("verify").await;
     for (number, node) in ["a", "b"].into_iter().enumerate() {
         let own = counted(&mut harness, node).await;
-        let reported = harness.session.lab.nth(number).verification.clone().expect("a verdict");
+        let reported = harness.session.lab.group_at(number).verification.clone().expect("a verdict");
         assert_eq!(reported.written.as_ref(), Some(&own), "{node}, seed {seed}\n{}", harness.journal());
         assert!(own.iter().map(|of| of.changes).sum::<u64>() > 100, "{own:?}");
         assert_eq!(reported.lost, 0, "{node}");
@@ -185,7 +185,7 @@ async fn any_table_is_compared() {
     harness.command("diff a b t").await;
     let copies = |harness: &Harness<DockerRuntime>| harness.model().shared.copies.clone().expect("a comparison").1;
     let found = copies(&harness);
-    assert_eq!((found.word(), found.identical), ("converged", 20_000), "{found:?}");
+    assert_eq!((found.convergence_label(), found.identical), ("converged", 20_000), "{found:?}");
     for change in [
         "INSERT INTO t (id) VALUES (0), (20001)",
         "DELETE FROM t WHERE id = 20000",
@@ -198,13 +198,13 @@ async fn any_table_is_compared() {
     }
     harness.command("diff a b t").await;
     let found = copies(&harness);
-    assert_eq!((found.word(), found.identical, found.differing), ("diverged", 19_995, 7), "{found:?}");
+    assert_eq!((found.convergence_label(), found.identical, found.differing), ("diverged", 19_995, 7), "{found:?}");
     let mut keys: Vec<&str> = found.other_tables.iter().map(|row| row.key.as_str()).collect();
     keys.sort_unstable();
     assert_eq!(keys, ["(0)", "(15077)", "(20000)", "(20001)", "(5000)", "(77)", "(9000)"]);
     harness.command("diff a b bag").await;
     let found = copies(&harness);
-    assert_eq!((found.word(), found.differing), ("diverged", 1), "{found:?}");
+    assert_eq!((found.convergence_label(), found.differing), ("diverged", 1), "{found:?}");
     assert_eq!(found.other_tables[0].sides, ["(3), 100 times", "(3), 99 times"].map(|text| Some(text.to_owned())));
     let refused = harness.try_command("diff a b nothing").await.unwrap_err();
     assert!(refused.contains("a has no ordinary table nothing"), "{refused}");
@@ -212,7 +212,7 @@ async fn any_table_is_compared() {
     harness.psql("a", "CREATE UNIQUE INDEX ON t (v)").await;
     harness.command("resolve a b keep b t").await;
     let found = copies(&harness);
-    assert_eq!((found.word(), found.identical), ("converged", 20_001), "{found:?}");
+    assert_eq!((found.convergence_label(), found.identical), ("converged", 20_001), "{found:?}");
     let refused = harness.try_command("resolve a b keep a bag").await.unwrap_err();
     assert!(refused.contains("it has no primary key"), "{refused}");
     harness.close().await;
@@ -223,7 +223,9 @@ async fn any_table_is_compared() {
 async fn rows_are_repaired_with_all_columns() {
     let quiet = WriterPlan { paused: true, ..WriterPlan::default() };
     let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), quiet).await else { return };
-    let word = |harness: &Harness<DockerRuntime>| harness.model().shared.copies.clone().expect("a comparison").1.word();
+    let word = |harness: &Harness<DockerRuntime>| {
+        harness.model().shared.copies.clone().expect("a comparison").1.convergence_label()
+    };
     let row = "SELECT value, note FROM replab.items WHERE id = 7";
     harness.command("ddl ALTER TABLE replab.items ADD COLUMN note text").await;
     harness.psql("a", "INSERT INTO replab.items (id, value, note) VALUES (7, 'x', E'two\\tparts')").await;
@@ -311,7 +313,7 @@ async fn diverging_orders(harness: &mut Harness<DockerRuntime>, policy: &str) ->
             })
             .await;
         harness.command("diff a b").await;
-        match harness.model().shared.copies.as_ref().expect("a comparison").1.word() {
+        match harness.model().shared.copies.as_ref().expect("a comparison").1.convergence_label() {
             "converged" => {}
             "diverged" => {
                 parting.push(order);

@@ -21,7 +21,7 @@ async fn streaming(primary: &TestServer, name: &str) -> Sample {
 async fn samples_of_a_primary_and_its_standby() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
-    let statements = lab.passwords.statements().unwrap();
+    let statements = lab.passwords.set_passwords_sql().unwrap();
     p.control.initialize_cluster(&statements, &lab.passwords, "12345678", &[]).await.unwrap();
     p.control.execute(&sql::create_slots(&["s1"])).await.unwrap();
     p.control.execute(&sql::create_slots(&["s1"])).await.unwrap();
@@ -46,7 +46,7 @@ async fn samples_of_a_primary_and_its_standby() {
     assert!(!there.replay_paused);
     let late = wait_for("the marker on the standby", async || s1.control.sample().await.ok()?.lab_marker).await;
     assert_eq!(late, "12345678");
-    assert_eq!(s1.control.write_heartbeat(0, 8).await.unwrap_err().code(), Some("25006"));
+    assert_eq!(s1.control.write_heartbeat(0, 8).await.unwrap_err().sqlstate(), Some("25006"));
     assert!(s1.control.execute(sql::NUDGE).await.is_ok());
     p.control.execute(&sql::drop_slot("s1")).await.unwrap();
     p.control.execute(&sql::drop_slot("s1")).await.unwrap();
@@ -83,7 +83,9 @@ async fn promote_pause_and_settings() {
     assert!(!is_visible(&s1.control, 1, 1).await);
     s1.control.execute(sql::REPLAY_RESUME).await.unwrap();
     wait_for("the rows", async || is_visible(&s1.control, 2, 9).await.then_some(())).await;
-    let NodeReading::Rows { present, system_identifier, .. } = s1.control.read_rows().await.unwrap() else { panic!() };
+    let NodeReading::Rows { present, system_identifier, .. } = s1.control.read_visible_writes().await.unwrap() else {
+        panic!()
+    };
     assert_eq!((present[&1].as_slice(), present[&2].as_slice()), (&[(1, 2), (4, 4)][..], &[(9, 9)][..]));
     assert_eq!(system_identifier, p.control.sample().await.unwrap().system_identifier);
     p.control.alter_system("wal_sender_timeout", Some("3s")).await.unwrap();
@@ -92,20 +94,20 @@ async fn promote_pause_and_settings() {
     })
     .await;
     let bad = p.control.alter_system("work_mem", Some("it's \\ wrong")).await.unwrap_err();
-    assert_eq!(bad.code(), Some("22023"), "{bad}");
+    assert_eq!(bad.sqlstate(), Some("22023"), "{bad}");
     assert!(p.control.alter_system("work_mem; drop", None).await.is_err());
     s1.control.execute(sql::PROMOTE).await.unwrap();
     let sample =
         wait_for("the promotion", async || s1.control.sample().await.ok().filter(|s| s.role == Role::Primary)).await;
     assert_eq!(sample.timeline, 2);
-    assert!(s1.control.insert_position().await.unwrap() >= sample.wal);
+    assert!(s1.control.wal_insert_lsn().await.unwrap() >= sample.wal);
 }
 
 #[tokio::test]
 async fn a_blocked_commit_shows_and_emptied_names_release_it() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
-    p.control.set_rule("FIRST 1 (s1)").await.unwrap();
+    p.control.set_sync_standby_names("FIRST 1 (s1)").await.unwrap();
     // The checkpointer publishes the rule to backends; it has read this one once it runs a checkpoint.
     p.control.checkpoint().await.unwrap();
     let insert = "set synchronous_commit = on; insert into replab.writes(client, seq) values (1, 1)";
@@ -119,7 +121,7 @@ async fn a_blocked_commit_shows_and_emptied_names_release_it() {
     assert!(waiting.query.contains("insert into replab.writes") && waiting.application == "psql", "{waiting:?}");
     assert!(!is_visible(&p.control, 1, 1).await);
     let began = Instant::now();
-    p.control.set_rule("").await.unwrap();
+    p.control.set_sync_standby_names("").await.unwrap();
     assert!(blocked.wait().unwrap().success());
     assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
     assert!(is_visible(&p.control, 1, 1).await);
@@ -146,7 +148,7 @@ async fn a_frozen_server_misses_the_deadline_and_a_dead_one_says_so() {
     }
     p.kill();
     let error = wait_for("the loss", async || p.control.sample().await.err()).await;
-    let text = error.code() == Some("57P01"); // "unexpected postmaster exit"
+    let text = error.sqlstate() == Some("57P01"); // "unexpected postmaster exit"
     assert!(text || matches!(error, ControlError::Lost(_) | ControlError::Connect(..)), "{error}");
     let error = p.control.sample().await.unwrap_err();
     assert!(matches!(error, ControlError::Connect(..)), "{error}");
@@ -184,8 +186,8 @@ async fn base_backup_and_rewind_and_a_fresh_server() {
     streaming(&s2, "p").await;
     wait_for("the row", async || (p.psql("select seq from replab.writes") == "2").then_some(())).await;
     let key = &lab.key;
-    let fresh = conf::fresh_files(&"x".parse().unwrap(), &lab.passwords, &[], &[]);
-    lab.fill("x", &conf::initdb_job(key), &[conf::superuser_file(&lab.passwords)], &fresh);
+    let fresh = conf::files_after_initdb(&"x".parse().unwrap(), &lab.passwords, &[], &[]);
+    lab.fill("x", &conf::initdb_job(key), &[conf::superuser_password_file(&lab.passwords)], &fresh);
     let x = lab.launch("x");
     x.control.wait_until_ready(START).await.unwrap();
     let sample = x.control.sample().await.unwrap();
@@ -218,7 +220,7 @@ async fn a_rule_on_the_command_line_beats_alter_system() {
     drop(p);
     let p = lab.launch_with("p", free_port(), &["synchronous_standby_names=FIRST 1 (s1)"]);
     p.control.wait_until_ready(START).await.unwrap();
-    p.control.set_rule("FIRST 1 (s2)").await.unwrap();
+    p.control.set_sync_standby_names("FIRST 1 (s2)").await.unwrap();
     // What is changed after it is in force: so the rule has been read too.
     p.control.alter_system("work_mem", Some("7MB")).await.unwrap();
     wait_for("the reload", async || (p.psql("SHOW work_mem") == "7MB").then_some(())).await;

@@ -35,7 +35,7 @@ struct Lab {
 
 impl Lab {
     fn id(&self) -> String {
-        self.runtime.dir().to_string_lossy().into_owned()
+        self.runtime.lab_dir().to_string_lossy().into_owned()
     }
 
     async fn create(&self, node: &NodeName) {
@@ -53,17 +53,17 @@ impl Lab {
     }
 
     fn data(&self, node: &NodeName) -> PathBuf {
-        let version = self.runtime.path(node, &NodePath::Data("PG_VERSION".to_owned()));
+        let version = self.runtime.server_side_path(node, &NodePath::Data("PG_VERSION".to_owned()));
         Path::new(&version).parent().expect("a directory").to_owned()
     }
 
     /// `destroy_all` leaves no process and no directory.
     async fn assert_destroyed(self) {
-        let nodes = fs::read_dir(self.runtime.dir().join("nodes")).expect("nodes");
+        let nodes = fs::read_dir(self.runtime.lab_dir().join("nodes")).expect("nodes");
         let data: Vec<PathBuf> = nodes.map(|node| node.expect("one").path().join("data")).collect();
         self.runtime.destroy_all().await.expect("all destroyed");
         self.runtime.destroy_all().await.expect("again is fine");
-        assert!(!self.runtime.dir().exists());
+        assert!(!self.runtime.lab_dir().exists());
         for data in data {
             let deleted = PathBuf::from(format!("{} (deleted)", data.display()));
             assert!(pids(&data).is_empty() && pids(&deleted).is_empty(), "{}", data.display());
@@ -111,12 +111,12 @@ async fn lab_of(owner: Owner, programs: Programs) -> Lab {
     let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("replab-templates");
     let dirs = Dirs { cache, state: dir.path().join("state") };
     let runtime = ProcessRuntime::new(owner, &dirs, programs).expect("a runtime");
-    runtime.prepare(&[template()], &progress().0).await.expect("a template");
+    runtime.prepare_templates(&[template()], &progress().0).await.expect("a template");
     Lab { runtime, dirs, _dir: dir }
 }
 
 async fn lab() -> Option<Lab> {
-    lab_owned_by(owner::current(owner::new_lab_id())).await
+    lab_owned_by(owner::this_process_as_owner(owner::new_lab_id())).await
 }
 
 fn name(text: &str) -> NodeName {
@@ -179,7 +179,7 @@ fn shared_memory(pids: &[i32]) -> BTreeSet<PathBuf> {
 }
 
 fn listed(dirs: &Dirs, id: &str) -> Leftover {
-    let found: Vec<_> = clean::leftovers(dirs).into_iter().filter(|one| one.id == id).collect();
+    let found: Vec<_> = clean::list_leftovers(dirs).into_iter().filter(|one| one.id == id).collect();
     assert_eq!(found.len(), 1, "{found:?}");
     found[0].clone()
 }
@@ -189,28 +189,29 @@ async fn template_is_created_once() {
     let Some(programs) = programs() else { return };
     let dir = temp_dir();
     let dirs = Dirs { cache: dir.path().join("cache"), state: dir.path().join("state") };
-    let first = ProcessRuntime::new(owner::current("00000001"), &dirs, programs.clone()).expect("a runtime");
-    let second = ProcessRuntime::new(owner::current("00000002"), &dirs, programs).expect("a runtime");
+    let first =
+        ProcessRuntime::new(owner::this_process_as_owner("00000001"), &dirs, programs.clone()).expect("a runtime");
+    let second = ProcessRuntime::new(owner::this_process_as_owner("00000002"), &dirs, programs).expect("a runtime");
     let (tx, mut text) = progress();
     let template = template();
     let began = Instant::now();
     let made = tokio::join!(
-        first.prepare(std::slice::from_ref(&template), &tx),
-        second.prepare(std::slice::from_ref(&template), &tx)
+        first.prepare_templates(std::slice::from_ref(&template), &tx),
+        second.prepare_templates(std::slice::from_ref(&template), &tx)
     );
     println!("two made the same template at once in {:?}", began.elapsed());
     assert!(made.0.is_ok() && made.1.is_ok(), "two at once: {made:?}");
     assert!(text.recv().await.is_some_and(|step| step.contains("initdb")));
     while text.try_recv().is_ok() {}
     let began = Instant::now();
-    first.prepare(std::slice::from_ref(&template), &tx).await.expect("cached");
+    first.prepare_templates(std::slice::from_ref(&template), &tx).await.expect("cached");
     println!("a cached template is found in {:?}", began.elapsed());
     assert!(text.try_recv().is_err(), "nothing is rebuilt");
     let of_cache = |one: &Leftover| one.id.starts_with(&*dirs.cache.to_string_lossy());
-    let in_cache: Vec<Leftover> = clean::leftovers(&dirs).into_iter().filter(of_cache).collect();
+    let in_cache: Vec<Leftover> = clean::list_leftovers(&dirs).into_iter().filter(of_cache).collect();
     assert!(in_cache.len() == 1 && in_cache[0].kind == "template", "{in_cache:?}");
     clean::remove(&in_cache[0]).expect("removed");
-    second.prepare(std::slice::from_ref(&template), &tx).await.expect("rebuilt");
+    second.prepare_templates(std::slice::from_ref(&template), &tx).await.expect("rebuilt");
     assert!(text.try_recv().is_ok());
     for runtime in [first, second] {
         runtime.destroy_all().await.expect("removed");
@@ -221,11 +222,11 @@ async fn template_is_created_once() {
 async fn failed_template_creation_leaves_nothing() {
     let Some(lab) = lab().await else { return };
     let broken = TemplateSpec { sql: "SELECT 1/0;".to_owned(), ..template() };
-    let error = lab.runtime.prepare(&[broken], &progress().0).await.expect_err("no template");
+    let error = lab.runtime.prepare_templates(&[broken], &progress().0).await.expect_err("no template");
     assert!(error.why.contains("division by zero"), "{error}");
     let unfinished =
         |one: &Leftover| one.name.contains("unfinished") && lab.id().ends_with(&one.owner.as_ref().expect("one").lab);
-    let left: Vec<_> = clean::leftovers(&lab.dirs).into_iter().filter(unfinished).collect();
+    let left: Vec<_> = clean::list_leftovers(&lab.dirs).into_iter().filter(unfinished).collect();
     assert!(left.is_empty(), "{left:?}");
     lab.assert_destroyed().await;
 }
@@ -257,8 +258,8 @@ async fn clones_start_together_and_are_copies_of_one_system() {
 async fn a_frozen_node_takes_no_writes_until_it_is_thawed() {
     let Some(lab) = lab().await else { return };
     let node = name("n1");
-    let mut events = lab.runtime.events().expect("the stream");
-    assert!(lab.runtime.events().is_none(), "taken once");
+    let mut events = lab.runtime.take_event_receiver().expect("the stream");
+    assert!(lab.runtime.take_event_receiver().is_none(), "taken once");
     lab.create(&node).await;
     assert!(lab.runtime.freeze(&node).await.is_err(), "it doesn't run");
     let client = lab.start(&node).await;
@@ -283,7 +284,7 @@ async fn a_frozen_node_takes_no_writes_until_it_is_thawed() {
 async fn killed_node_leaves_no_process_and_restarts() {
     let Some(lab) = lab().await else { return };
     let node = name("n1");
-    let mut events = lab.runtime.events().expect("the stream");
+    let mut events = lab.runtime.take_event_receiver().expect("the stream");
     lab.create(&node).await;
     lab.runtime.kill(&node).await.expect("killing what doesn't run is fine");
     let (data, address) = (lab.data(&node), lab.address(&node).await);
@@ -315,7 +316,7 @@ async fn killed_node_leaves_no_process_and_restarts() {
 async fn fast_stop_is_clean_and_its_log_is_reported() {
     let Some(lab) = lab().await else { return };
     let node = name("n1");
-    let mut events = lab.runtime.events().expect("the stream");
+    let mut events = lab.runtime.take_event_receiver().expect("the stream");
     lab.create(&node).await;
     let control = job("pg_controldata", &["-D", "{data}"], DEADLINE);
     let _client = lab.start(&node).await;
@@ -352,13 +353,13 @@ async fn files_are_put_and_read_where_the_server_finds_them() {
     let file = NodeFile { path: private.clone(), text: "*:*:*:*:x\n".to_owned() };
     lab.runtime.create(&node, DataOrigin::Template(0), &[file]).await.expect("created");
     assert_eq!(lab.runtime.read(&node, &private).await.expect("read").as_deref(), Some("*:*:*:*:x\n"));
-    let mode = fs::metadata(lab.runtime.path(&node, &private)).expect("there").permissions().mode();
+    let mode = fs::metadata(lab.runtime.server_side_path(&node, &private)).expect("there").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     assert_eq!(lab.runtime.read(&node, &NodePath::Data("standby.signal".to_owned())).await.expect("read"), None);
     let outside = NodeFile { path: NodePath::Data("../../../lab.json".to_owned()), text: String::new() };
-    assert!(lab.runtime.put(&node, &[outside]).await.is_err());
+    assert!(lab.runtime.write_files(&node, &[outside]).await.is_err());
     let link = NodePath::Data("link".to_owned());
-    std::os::unix::fs::symlink("/etc/passwd", lab.runtime.path(&node, &link)).expect("linked");
+    std::os::unix::fs::symlink("/etc/passwd", lab.runtime.server_side_path(&node, &link)).expect("linked");
     assert!(lab.runtime.read(&node, &link).await.is_err(), "links are not followed");
     lab.assert_destroyed().await;
 }
@@ -388,7 +389,7 @@ async fn a_base_backup_fills_an_empty_node() {
 
 #[tokio::test]
 async fn leftovers_of_a_dead_owner_are_removed() {
-    let gone = Owner { pid_start: 1, ..owner::current(owner::new_lab_id()) };
+    let gone = Owner { pid_start: 1, ..owner::this_process_as_owner(owner::new_lab_id()) };
     let Some(lab) = lab_owned_by(gone).await else { return };
     let node = name("n1");
     lab.create(&node).await;
@@ -407,16 +408,16 @@ async fn leftovers_of_a_dead_owner_are_removed() {
 #[tokio::test]
 async fn foreign_directory_is_never_removed() {
     let Some(lab) = lab().await else { return };
-    let foreign = lab.runtime.dir().with_file_name("precious");
+    let foreign = lab.runtime.lab_dir().with_file_name("precious");
     fs::create_dir(&foreign).expect("made");
-    assert!(clean::leftovers(&lab.dirs).iter().all(|one| !one.id.ends_with("precious")));
+    assert!(clean::list_leftovers(&lab.dirs).iter().all(|one| !one.id.ends_with("precious")));
     let mine = listed(&lab.dirs, &lab.id());
     assert!(mine.alive && mine.kind == "folder", "{mine:?}");
     let forged = Leftover { id: foreign.to_string_lossy().into_owned(), ..mine.clone() };
     assert!(clean::remove(&forged).is_err());
     let claimed_dead = Leftover { alive: false, ..mine };
     assert!(clean::remove(&claimed_dead).is_err(), "its owner lives");
-    assert!(foreign.exists() && lab.runtime.dir().exists());
+    assert!(foreign.exists() && lab.runtime.lab_dir().exists());
     lab.assert_destroyed().await;
 }
 
@@ -430,7 +431,7 @@ async fn a_dropped_runtime_leaves_no_server_unless_it_is_kept() {
         let (id, data) = (lab.id(), lab.data(&node));
         let Lab { runtime, dirs, _dir } = lab;
         if keep {
-            runtime.keep_running();
+            runtime.keep_nodes_running_on_drop();
         }
         drop(runtime);
         assert_eq!(pids(&data).is_empty(), !keep);

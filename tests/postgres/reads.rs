@@ -33,8 +33,8 @@ fn newer(there: &BTreeMap<u32, Vec<u64>>, here: &BTreeMap<u32, Vec<u64>>) -> Vec
 /// Lets clients read for a while, and gives what they counted.
 async fn read<R: Runtime>(harness: &mut Harness<R>, from: &str) -> ReadStats {
     harness.command(&format!("readers 4 at 400/s from {from}")).await;
-    harness.until_true("reads", |m: Model| m.readers.all().reads >= 400).await;
-    harness.model().readers.all()
+    harness.until_true("reads", |m: Model| m.readers.total_stats().reads >= 400).await;
+    harness.model().readers.total_stats()
 }
 
 async fn stale_read_counts_match_psql<R: Runtime>(mut harness: Harness<R>) {
@@ -66,8 +66,8 @@ async fn stale_read_counts_match_psql<R: Runtime>(mut harness: Harness<R>) {
     harness.command("set recovery_min_apply_delay '700ms' on s1").await;
     harness.command("readers 4 at 400/s from s1").await;
     harness.command("resume").await;
-    harness.until_true("late reads", |m| m.readers.all().visible_after(50) == Some(1_000_000)).await;
-    let late = harness.model().readers.all();
+    harness.until_true("late reads", |m| m.readers.total_stats().visibility_delay_us(50) == Some(1_000_000)).await;
+    let late = harness.model().readers.total_stats();
     assert!(late.oldest_us >= 650_000 && late.stale * 2 > late.reads, "{late:?}");
     harness.command("set recovery_min_apply_delay '0' on s1").await;
 
@@ -85,12 +85,12 @@ async fn stale_read_counts_match_psql<R: Runtime>(mut harness: Harness<R>) {
     let now = harness.model().primary.clone().unwrap();
     let missing = newer(&all, &rows(&mut harness, now.as_str()).await);
     assert!(missing.iter().sum::<u64>() > 0, "{missing:?}");
-    let reads_there = |m: Model| m.readers.nodes.get(&now).is_some_and(|tally| tally.evaluated() >= 400);
+    let reads_there = |m: Model| m.readers.nodes.get(&now).is_some_and(|tally| tally.evaluated_read_count() >= 400);
     harness.until_true("reads of the new primary", reads_there).await;
     let (there, pairs) = (harness.model().readers.nodes[&now].clone(), 4 * missing.len() as u64);
     assert!(there.stale == 0 && (1..=pairs).contains(&there.back), "{there:?}");
     let fresh = read(&mut harness, "primary").await;
-    assert_eq!((fresh.evaluated(), fresh.stale, fresh.back), (fresh.reads, 0, 0), "{fresh:?}");
+    assert_eq!((fresh.evaluated_read_count(), fresh.stale, fresh.back), (fresh.reads, 0, 0), "{fresh:?}");
     assert_eq!(newer(&all, &rows(&mut harness, now.as_str()).await), missing, "no client wrote meanwhile");
     harness.command("resume").await;
     harness.until_true("new writes of every client", |m| m.writer.pulse.commits > 10).await;

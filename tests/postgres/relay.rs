@@ -22,7 +22,7 @@ const ANY: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr:
 
 fn relay_to(upstream: Option<SocketAddr>) -> (Relay, watch::Sender<Option<DialTarget>>) {
     let (tx, text) = watch::channel(upstream.map(DialTarget::from));
-    (Relay::at(ListenAddress::at(ANY), text).unwrap(), tx)
+    (Relay::listen_at(ListenAddress::on_loopback(ANY), text).unwrap(), tx)
 }
 
 /// The two ends of one relayed connection.
@@ -39,7 +39,7 @@ async fn connection_to_file() -> (Relay, TcpStream, UnixStream) {
     let file = dir.path().join("upstream");
     let listener = UnixListener::bind(&file).unwrap();
     let (_tx, text) = watch::channel(Some(DialTarget::Unix(file)));
-    let relay = Relay::at(ListenAddress::at(ANY), text).unwrap();
+    let relay = Relay::listen_at(ListenAddress::on_loopback(ANY), text).unwrap();
     let (near, far) = tokio::join!(TcpStream::connect(relay.address()), listener.accept());
     (relay, near.unwrap(), far.unwrap().0)
 }
@@ -50,7 +50,7 @@ fn spawn_helper(helper: &RelayHelper) -> Child {
     let piped = std::process::Stdio::piped;
     let mut child = command.arg("relay").stdin(piped()).stdout(piped()).kill_on_drop(true).spawn().unwrap();
     let (input, output) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
-    drop(helper.control(async { Ok(tokio::io::join(output, input)) }).unwrap());
+    drop(helper.spawn_control_task(async { Ok(tokio::io::join(output, input)) }).unwrap());
     child
 }
 
@@ -72,12 +72,12 @@ async fn sidecar_connection() -> (Relay, TcpStream, TcpStream, (Relay, Child, to
     let child = spawn_helper(&helper);
     let listener = TcpListener::bind(ANY).await.unwrap();
     let (_, text) = watch::channel(Some(listener.local_addr().unwrap().into()));
-    let relay = Relay::at(RelaySite::Sidecar(helper.clone()), text).unwrap();
+    let relay = Relay::listen_at(RelaySite::Sidecar(helper.clone()), text).unwrap();
     drop(connect_to(&relay).await);
     drop(timeout(TIMEOUT, listener.accept()).await.expect("the helper's relay leads there").unwrap());
     let there = helper.dial_target(SocketAddr::new(ANY.ip(), relay.port()));
     let (_, text) = watch::channel(Some(there));
-    let tunnel = Relay::at(ListenAddress::at(ANY), text).unwrap();
+    let tunnel = Relay::listen_at(ListenAddress::on_loopback(ANY), text).unwrap();
     let (near, far) = tokio::join!(TcpStream::connect(tunnel.address()), listener.accept());
     (relay, near.unwrap(), far.unwrap().0, (tunnel, child, turn))
 }
@@ -144,7 +144,7 @@ async fn restarted_helper_gets_the_current_state() {
     let (relay, mut near, mut far, (_tunnel, mut child, _turn)) = sidecar_connection().await;
     near.write_u8(7).await.unwrap();
     assert_eq!(far.read_u8().await.unwrap(), 7);
-    relay.set(RelayFaults::cut());
+    relay.set_faults(RelayFaults::cut());
     let before = relay.synced_stats().await;
     assert_eq!((before.up.bytes, before.opened, before.open), (1, 2, 1));
     child.kill().await.unwrap();
@@ -155,7 +155,7 @@ async fn restarted_helper_gets_the_current_state() {
     let mut near = connect_to(&relay).await;
     near.write_u8(8).await.unwrap();
     assert!(!receives(&mut near, 0, false).await, "the link is still cut");
-    relay.set(RelayFaults::default());
+    relay.set_faults(RelayFaults::default());
     wait_for("a count", async || (relay.synced_stats().await.opened == 3).then_some(())).await;
 }
 
@@ -174,14 +174,18 @@ async fn arrive_whole(
         for _ in 0..40 {
             // The even ones are cuts and heals alone; the odd ones anything.
             let (one, other) = (any_lane(&mut random), any_lane(&mut random));
-            relay.set(if seed.is_multiple_of(2) { RelayFaults::cut() } else { RelayFaults { up: one, down: other } });
+            relay.set_faults(if seed.is_multiple_of(2) {
+                RelayFaults::cut()
+            } else {
+                RelayFaults { up: one, down: other }
+            });
             tokio::time::sleep(Duration::from_micros(random.u64(0..3_000))).await;
             if seed.is_multiple_of(2) || random.bool() {
-                relay.set(RelayFaults::default());
+                relay.set_faults(RelayFaults::default());
             }
             tokio::time::sleep(Duration::from_micros(random.u64(0..1_000))).await;
         }
-        relay.set(RelayFaults::default());
+        relay.set_faults(RelayFaults::default());
     };
     let (mut got_up, mut got_down) = (Vec::new(), Vec::new());
     let (one, two, ()) = tokio::join!(far_in.read_to_end(&mut got_up), near_in.read_to_end(&mut got_down), faults);
@@ -293,11 +297,11 @@ async fn a_cut_between_a_standby_and_its_primary_is_proved_by_a_probe() {
         false
     };
     assert!(arrives(1, Duration::from_secs(10)).await);
-    relay.set(RelayFaults::cut());
+    relay.set_faults(RelayFaults::cut());
     assert!(!arrives(2, Duration::from_millis(500)).await, "the probe passed a cut link");
     let sample = p.control.sample().await.unwrap();
     assert_eq!(sample.senders[0].state, Stream::Streaming, "no reset: the primary doesn't know yet");
-    relay.set(RelayFaults::default());
+    relay.set_faults(RelayFaults::default());
     assert!(arrives(3, Duration::from_secs(2)).await, "the link was healed");
 }
 
@@ -346,10 +350,10 @@ async fn a_connection_that_was_never_answered_ends_once_the_upstream_answers_oth
     let mut other = TcpStream::connect(relay.address()).await.unwrap();
     far.write_all(b"!").await.unwrap();
     assert!(receives(&mut near, b'!', true).await);
-    relay.set(RelayFaults::cut());
+    relay.set_faults(RelayFaults::cut());
     relay.notify_upstream_ready();
     assert!(!receives(&mut other, b'!', false).await, "a cut is silent");
-    relay.set(RelayFaults::default());
+    relay.set_faults(RelayFaults::default());
     let ended = timeout(TIMEOUT, other.read(&mut [0; 8])).await.unwrap();
     assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
     far.write_all(b"!").await.unwrap();
@@ -368,7 +372,7 @@ async fn all_connections_end_when_it_hangs_up_and_new_ones_come_through() {
     let (mut near, mut far) = come().await;
     far.write_all(b"!").await.unwrap();
     assert!(receives(&mut near, b'!', true).await);
-    relay.hang_up();
+    relay.close_all_connections();
     let ended = timeout(TIMEOUT, near.read(&mut [0; 8])).await.unwrap();
     assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
     let (mut near, mut far) = come().await;
@@ -382,7 +386,7 @@ async fn listener_refuses_while_it_has_no_upstream() {
     let listener = TcpListener::bind(ANY).await.unwrap();
     let there = DialTarget::from(listener.local_addr().unwrap());
     let (tx, text) = watch::channel(Some(there.clone()));
-    let relay = Relay::at(ListenAddress::at(ANY).close_when_down(), text).unwrap();
+    let relay = Relay::listen_at(ListenAddress::on_loopback(ANY).close_when_down(), text).unwrap();
     for _ in 0..3 {
         tx.send_replace(Some(DialTarget::Down));
         wait_for("a refusal", async || {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::support::harness::Harness;
-use replab::model::commands::Origin;
+use replab::model::commands::CommandOrigin;
 use replab::model::lab::messages::WriterPlan;
 use replab::model::nodes::topology::Topology;
 use rustix::process::{Pid, Signal, kill_process};
@@ -34,12 +34,12 @@ async fn stop_a_checkpoint<R: replab::runtime::Runtime>(harness: &mut Harness<R>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rule_is_in_force_once_the_checkpointer_has_read_it() {
     let writer = WriterPlan::default();
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with(1), writer).await else { return };
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(1), writer).await else { return };
     harness.command("pause").await;
     harness.command("freeze s1").await;
     let checkpointer = stop_a_checkpoint(&mut harness).await;
     let sync = harness.model().shared.next_op;
-    harness.session.submit("sync first 1 (s1)".parse().unwrap(), Origin::User);
+    harness.session.submit("sync first 1 (s1)".parse().unwrap(), CommandOrigin::User);
     harness.until_psql("p", SHOWN, "t").await;
     assert_eq!(
         harness.psql_within(Duration::from_secs(5), "p", COMMIT).await.as_deref(),

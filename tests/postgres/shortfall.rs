@@ -19,7 +19,7 @@ const PAUSED: &str = "SELECT pg_get_wal_replay_pause_state()";
 
 async fn until<R: Runtime>(harness: &mut Harness<R>, condition: &str) {
     let condition: Condition = condition.parse().unwrap();
-    harness.until_true(&condition.text, |m| condition.check(m).0).await;
+    harness.until_true(&condition.text, |m| condition.holds_with_value(m).0).await;
 }
 
 /// Raises the setting on the primary first, the common mistake. Returns the old and new values.

@@ -33,7 +33,7 @@ fn slot(model: Model) -> Option<Slot> {
 
 async fn until_status<R: Runtime>(harness: &mut Harness<R>, status: &str) {
     let condition: Condition = format!("slot_status(s1) = {status}").parse().unwrap();
-    harness.until_true(&condition.text, |m| condition.check(m).0).await;
+    harness.until_true(&condition.text, |m| condition.holds_with_value(m).0).await;
     let sql = "SELECT wal_status FROM pg_replication_slots WHERE slot_name = 's1'";
     assert_eq!(harness.psql("p", sql).await, status, "PostgreSQL's own word");
 }
@@ -59,7 +59,7 @@ async fn a_slot_from_reserved_to_lost<R: Runtime>(mut harness: Harness<R>) {
     harness.command("stop s1").await;
     wal(&mut harness, 45).await;
     until_status(&mut harness, "extended").await;
-    harness.until_true("all that is kept", |m| slot(m).and_then(|s| s.kept()) > Some(40 << 20)).await;
+    harness.until_true("all that is kept", |m| slot(m).and_then(|s| s.retained_wal_bytes()) > Some(40 << 20)).await;
     harness.command("set max_slot_wal_keep_size 64MB on p").await;
     harness.until_true("the limit", |m| slot(m).and_then(|s| s.limit) == Some(64 << 20)).await;
     // Each checkpoint resets the count of what was written since, so that the server starts none itself here.
@@ -71,7 +71,7 @@ async fn a_slot_from_reserved_to_lost<R: Runtime>(mut harness: Harness<R>) {
     until_status(&mut harness, "unreserved").await;
     harness.psql("p", "CHECKPOINT").await;
     until_status(&mut harness, "lost").await;
-    assert_eq!(slot(harness.model()).and_then(|s| s.kept()), None, "it keeps nothing any more");
+    assert_eq!(slot(harness.model()).and_then(|s| s.retained_wal_bytes()), None, "it keeps nothing any more");
     let why = if major(harness.model()) >= 17 { " (wal_removed)" } else { "" };
     let words = format!("the slot s1 on p is lost{why}: the standby s1 can't use this slot");
     assert!(harness.journal().contains(&words), "{}", harness.journal());
@@ -96,7 +96,8 @@ async fn a_slot_from_reserved_to_lost<R: Runtime>(mut harness: Harness<R>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn rejoined_standby_leaves_no_slot_behind() {
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with(2), WriterPlan::default()).await else {
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), WriterPlan::default()).await
+    else {
         return;
     };
     harness.command("add c from s1").await;
@@ -112,7 +113,8 @@ async fn rejoined_standby_leaves_no_slot_behind() {
 /// The lab's own slots follow a handover; those of other programs stay where they are, and that is reported.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn external_slots_stay_and_are_reported() {
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with(2), WriterPlan::default()).await else {
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), WriterPlan::default()).await
+    else {
         return;
     };
     let long = "a_slot_of_a_consumer_with_a_long_name";
@@ -141,7 +143,8 @@ async fn external_slots_stay_and_are_reported() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn a_failover_slot_outlives_two_handovers() {
-    let Some(mut harness) = Harness::in_docker(18, Topology::primary_with(1), WriterPlan::default()).await else {
+    let Some(mut harness) = Harness::in_docker(18, Topology::primary_with_standbys(1), WriterPlan::default()).await
+    else {
         return;
     };
     for command in ["set hot_standby_feedback on", "set sync_replication_slots on"] {
@@ -205,7 +208,7 @@ async fn an_idle_slot_is_lost_on_19() {
 
 /// From 18 on: a slot that is unused for so long is lost at the next checkpoint, however little it keeps; not before.
 async fn an_idle_slot_is_lost(major: u32) {
-    let topology = Topology::primary_with(2);
+    let topology = Topology::primary_with_standbys(2);
     let Some(mut harness) = Harness::in_docker(major, topology, WriterPlan::default()).await else { return };
     until_status(&mut harness, "reserved").await;
     harness.command("set idle_replication_slot_timeout 1s on p").await;
@@ -281,13 +284,13 @@ async fn an_unreserved_slot_can_go_back<R: Runtime>(mut harness: Harness<R>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
-    let topology = Topology::primary_with(2);
+    let topology = Topology::primary_with_standbys(2);
     let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else { return };
     let guaranteed = |m: Model| count(&m.ledger.guaranteed);
     harness.command("sync any 1 (s1, s2)").await;
     harness.until_true("guaranteed writes", |m| guaranteed(m) > 20).await;
     let (mut receiver, _dir) = receivewal(&harness, "s1").await;
-    harness.until_true("two to be seen", |m| m.namesakes(s1(m)).len() == 1).await;
+    harness.until_true("two to be seen", |m| m.other_senders_with_same_name(s1(m)).len() == 1).await;
     let rows = "SELECT count(*) FROM pg_stat_replication WHERE application_name = 's1' AND sync_state = 'quorum'";
     harness.until_psql("p", rows, "2").await;
     let text = "Another connection to p is called s1 too, and PostgreSQL counts both.";
@@ -330,7 +333,7 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn a_receiver_that_is_no_node_confirms_commits() {
-    let topology = Topology::primary_with(1);
+    let topology = Topology::primary_with_standbys(1);
     let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else { return };
     let (mut receiver, _dir) = receivewal(&harness, "recv").await;
     // Connected is not enough: PostgreSQL counts a receiver only once it has flushed something.

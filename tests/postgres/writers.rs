@@ -21,17 +21,17 @@ async fn write(lab: &Lab, server: &TestServer, seq: u64) -> JoinHandle<WriteOutc
     wire.prepare_write(None).await.unwrap();
     tokio::spawn(async move {
         let mut classifier = Classifier::default();
-        wire.send(Insert::new(1, "x").unwrap().with_seq(seq)).await.unwrap();
+        wire.send(Insert::new(1, "x").unwrap().message_for_seq(seq)).await.unwrap();
         match wire.read_outcome(&mut classifier).await {
             Ok(outcome) => outcome,
-            Err(_) => classifier.closed(),
+            Err(_) => classifier.outcome_after_disconnect(),
         }
     })
 }
 
 /// From now on every commit waits. They do so once the checkpointer has read the rule; it reads it before it makes a checkpoint.
 async fn set_unsatisfiable_rule(server: &TestServer) {
-    server.control.set_rule("FIRST 1 (nobody)").await.unwrap();
+    server.control.set_sync_standby_names("FIRST 1 (nobody)").await.unwrap();
     server.control.checkpoint().await.unwrap();
 }
 
@@ -74,7 +74,7 @@ async fn the_classifiers_table_on_a_real_server() {
     assert_eq!((outcome.ack, code(&outcome)), (Ack::Unknown, Some("57P01")));
     assert!(is_there(&p, 3).await);
     let (released, _) = waiting_write(&lab, &p, 4).await;
-    p.control.set_rule("").await.unwrap();
+    p.control.set_sync_standby_names("").await.unwrap();
     let outcome = released.await.unwrap();
     assert_eq!((outcome.ack, outcome.diagnostic), (Ack::Acked, None), "no warning when the names are emptied");
     let (stopped, _) = waiting_write(&lab, &p, 5).await;
@@ -97,7 +97,7 @@ async fn a_killed_neighbour_and_a_lost_socket_leave_it_unknown() {
     assert!(lost.await.unwrap_err().is_cancelled());
     let still = p.control.sample().await.unwrap().waiting;
     assert!(still.iter().any(|waiting| waiting.pid == pid), "the backend keeps waiting");
-    p.control.set_rule("").await.unwrap();
+    p.control.set_sync_standby_names("").await.unwrap();
     wait_for("the row", async || is_there(&p, 1).await.then_some(())).await;
     let (crashed, pid) = waiting_write(&lab, &p, 2).await;
     let victim = p.psql("select pid from pg_stat_activity where backend_type = 'client backend' limit 1");
@@ -120,11 +120,11 @@ async fn command_complete_reaches_a_terminated_waiter() {
     set_unsatisfiable_rule(&p).await;
     let mut wire = Wire::connect(&p.login(&lab.passwords.writer, &[])).await.unwrap();
     wire.prepare_write(None).await.unwrap();
-    wire.send(Insert::new(1, "x").unwrap().with_seq(1)).await.unwrap();
+    wire.send(Insert::new(1, "x").unwrap().message_for_seq(1)).await.unwrap();
     wait_for("a waiting commit", async || p.control.sample().await.ok()?.waiting.pop()).await;
     p.control.execute(&sql::cancel_sync_waits(true)).await.unwrap();
     let mut tags = String::new();
-    while let Ok(frame) = wire.next().await {
+    while let Ok(frame) = wire.next_frame().await {
         tags.push(char::from(frame.tag));
     }
     assert!(tags.starts_with("2CN"), "BindComplete, CommandComplete, WARNING: {tags}");
@@ -220,7 +220,7 @@ fn plan(server: &TestServer, clients: u32) -> WriterConfig {
 
 async fn agrees(server: &TestServer, seen: &WriterTotals) {
     assert_eq!(server.psql("select count(*) from replab.writes"), seen.count(Ack::Acked).to_string());
-    let NodeReading::Rows { present, .. } = server.control.read_rows().await.unwrap() else { panic!() };
+    let NodeReading::Rows { present, .. } = server.control.read_visible_writes().await.unwrap() else { panic!() };
     assert_eq!(ledger::count(&present), seen.count(Ack::Acked) as u64);
 }
 
@@ -229,20 +229,20 @@ async fn ledger_agrees_with_psql() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
     let mut desk = WriterHarness::open(&lab);
-    desk.writers.set(WriterConfig { level: CommitLevel::Off, ..plan(&p, 8) });
+    desk.writers.set_plan(WriterConfig { level: CommitLevel::Off, ..plan(&p, 8) });
     desk.until("5000 writes", |seen| seen.completed.len() > 5_000).await;
-    desk.writers.set(WriterConfig { payload_bytes: 5_000, level: CommitLevel::Local, ..plan(&p, 3) });
+    desk.writers.set_plan(WriterConfig { payload_bytes: 5_000, level: CommitLevel::Local, ..plan(&p, 3) });
     desk.until("5 clients gone", |seen| seen.states.values().filter(|s| **s == ClientState::Gone).count() == 5).await;
     // Wait until all have switched, or one that is still switching at the pause writes once more.
     let changed = desk.seen.completed.len();
     desk.until("writes at the new level", |seen| seen.completed.len() > changed + 100).await;
-    desk.writers.set(WriterConfig { paused: true, ..plan(&p, 3) });
+    desk.writers.set_plan(WriterConfig { paused: true, ..plan(&p, 3) });
     desk.until("quiet", |seen| seen.tried.len() == seen.completed.len()).await;
     let before = desk.seen.tried.len();
-    desk.writers.burst(1);
-    desk.writers.burst(10);
+    desk.writers.request_write_burst(1);
+    desk.writers.request_write_burst(10);
     desk.until("11 more", |seen| seen.completed.len() >= before + 11).await;
-    desk.writers.set(WriterConfig { paused: true, ..plan(&p, 12) });
+    desk.writers.set_plan(WriterConfig { paused: true, ..plan(&p, 12) });
     desk.until("clients of new numbers", |seen| seen.states.get(&17) == Some(&ClientState::Connected)).await;
     // They come with the next pulse.
     desk.until("their latencies", |seen| seen.latencies > 5_000).await;
@@ -258,7 +258,7 @@ async fn killed_server_leaves_unknowns_and_counting_continues() {
     let Some(lab) = Lab::new() else { return };
     let mut p = lab.primary("p", &[]).await;
     let mut desk = WriterHarness::open(&lab);
-    desk.writers.set(plan(&p, 4));
+    desk.writers.set_plan(plan(&p, 4));
     desk.until("writes", |seen| seen.completed.len() > 200).await;
     p.kill();
     desk.until("refusals", |seen| seen.states.values().any(|s| matches!(s, ClientState::Refused(_)))).await;
@@ -291,16 +291,16 @@ async fn blocked_write_is_reported_and_retargeting_makes_it_unknown() {
     let s1 = lab.standby("s1", p.address.port()).await;
     set_unsatisfiable_rule(&p).await;
     let mut desk = WriterHarness::open(&lab);
-    desk.writers.set(plan(&p, 3));
+    desk.writers.set_plan(plan(&p, 3));
     desk.until("waiting writes", |seen| seen.waiting.len() == 3 && seen.waiting[0].1 > 200).await;
     assert_eq!(desk.seen.completed.len(), 0, "no class by time");
     let began = Instant::now();
-    desk.writers.set(WriterConfig { rate: Some(50.0), ..plan(&s1, 2) });
+    desk.writers.set_plan(WriterConfig { rate: Some(50.0), ..plan(&s1, 2) });
     desk.until("unknowns", |seen| seen.count(Ack::Unknown) == 3).await;
     assert!(began.elapsed() < Duration::from_secs(1));
     desk.until("refused writes", |seen| seen.count(Ack::Failed) >= 6 && seen.waiting.is_empty()).await;
     assert!(desk.seen.reported.iter().any(|reported| reported.contains("25006")), "{:?}", desk.seen.reported);
-    desk.writers.set(WriterConfig { target: None, ..plan(&s1, 2) });
+    desk.writers.set_plan(WriterConfig { target: None, ..plan(&s1, 2) });
     let seen = desk.close().await;
     assert_eq!(seen.count(Ack::Unknown), 3);
     assert_eq!(seen.count(Ack::Acked), 0);
@@ -313,7 +313,7 @@ async fn rates_are_kept_and_stopping_ends_a_blocked_client() {
     let p = lab.primary("p", &[]).await;
     for (rate, clients, first) in [(10.0, 4, 1), (500.0, 4, 11)] {
         let mut desk = WriterHarness::from(&lab, first);
-        desk.writers.set(WriterConfig { rate: Some(rate), level: CommitLevel::Off, ..plan(&p, clients) });
+        desk.writers.set_plan(WriterConfig { rate: Some(rate), level: CommitLevel::Off, ..plan(&p, clients) });
         desk.until("the beginning", |seen| !seen.tried.is_empty()).await;
         // The pacer drops backlog after a moment, so the best of three windows measures the rate rather than the machine.
         let mut off = Vec::new();
@@ -328,7 +328,7 @@ async fn rates_are_kept_and_stopping_ends_a_blocked_client() {
     }
     set_unsatisfiable_rule(&p).await;
     let mut desk = WriterHarness::from(&lab, 21);
-    desk.writers.set(plan(&p, 2));
+    desk.writers.set_plan(plan(&p, 2));
     desk.until("waiting writes", |seen| seen.waiting.len() == 2).await;
     assert_eq!(desk.close().await.count(Ack::Unknown), 2);
 }
@@ -339,13 +339,13 @@ async fn nothing_is_lost_while_events_are_not_consumed() {
     let p = lab.primary("p", &[]).await;
     let (tx, events) = mpsc::channel(1);
     let writers = Writers::spawn(lab.passwords.writer.clone(), 1, tx).unwrap();
-    writers.set(WriterConfig { level: CommitLevel::Off, ..plan(&p, 2) });
+    writers.set_plan(WriterConfig { level: CommitLevel::Off, ..plan(&p, 2) });
     let rows = || p.psql("select count(*) from replab.writes").parse::<u64>().unwrap();
     wait_for("rows", async || (rows() > 100).then_some(())).await;
     // Ranges stay few, so the clients continue; what matters is that nothing is lost when the lab wakes up.
     let mut desk = WriterHarness { writers, events, seen: WriterTotals::default() };
     desk.until("completed writes", |seen| seen.completed.len() > 100).await;
-    desk.writers.set(WriterConfig { paused: true, ..plan(&p, 2) });
+    desk.writers.set_plan(WriterConfig { paused: true, ..plan(&p, 2) });
     desk.until("quiet", |seen| seen.tried.len() == seen.completed.len()).await;
     agrees(&p, &desk.close().await).await;
 }
@@ -355,8 +355,11 @@ async fn the_prompt_brings_rows_tags_notices_and_errors() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;
     let text = "select generate_series(1, 500) as n; do $$ begin raise notice 'hello'; end $$; select 1/0; select 2";
-    let answer =
-        p.control.run_text(Privileges::Owner, text, QueryLimits { rows: 3, ..QueryLimits::default() }).await.unwrap();
+    let answer = p
+        .control
+        .run_sql_text(Privileges::Owner, text, QueryLimits { rows: 3, ..QueryLimits::default() })
+        .await
+        .unwrap();
     let ServerMessage::Rows { columns, rows, more } = &answer.messages[0] else { panic!("{answer:?}") };
     assert_eq!((columns.as_slice(), rows.len(), *more), (["n".to_owned()].as_slice(), 3, 497));
     assert_eq!(answer.messages[1], ServerMessage::Tag("SELECT 500".to_owned()));
@@ -364,14 +367,14 @@ async fn the_prompt_brings_rows_tags_notices_and_errors() {
     assert!(matches!(answer.messages.last(), Some(ServerMessage::Error(error)) if error.code == "22012"));
     let copy = p
         .control
-        .run_text(Privileges::Owner, "copy replab.marker from stdin; select 1", QueryLimits::default())
+        .run_sql_text(Privileges::Owner, "copy replab.marker from stdin; select 1", QueryLimits::default())
         .await
         .unwrap();
     assert!(matches!(copy.messages.last(), Some(ServerMessage::Error(error)) if error.code == "57014"), "{copy:?}");
     set_unsatisfiable_rule(&p).await;
     let limits = QueryLimits { time: Duration::from_millis(700), ..QueryLimits::default() };
     let blocked =
-        p.control.run_text(Privileges::Owner, "insert into replab.marker values ('x')", limits).await.unwrap();
+        p.control.run_sql_text(Privileges::Owner, "insert into replab.marker values ('x')", limits).await.unwrap();
     assert!(blocked.unfinished, "{blocked:?}");
 }
 

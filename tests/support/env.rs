@@ -226,7 +226,7 @@ pub async fn raw_engine() -> Option<bollard::Docker> {
 /// Removes only what a failed test left behind.
 impl Drop for TestEnv {
     fn drop(&mut self) {
-        for left in clean::leftovers(&self.dirs()).iter().filter(|l| Path::new(&l.id).starts_with(self.path())) {
+        for left in clean::list_leftovers(&self.dirs()).iter().filter(|l| Path::new(&l.id).starts_with(self.path())) {
             drop(clean::remove(left));
         }
         let labs = std::mem::take(&mut *self.labs.lock().unwrap_or_else(PoisonError::into_inner));
@@ -238,7 +238,7 @@ impl Drop for TestEnv {
 
 async fn remove_from_engine(labs: BTreeSet<String>) {
     let Ok(engine) = Engine::connect().await else { return };
-    for left in docker::leftovers(&engine, owner::alive).await.unwrap_or_default() {
+    for left in docker::list_leftovers(&engine, owner::is_alive).await.unwrap_or_default() {
         if left.owner.as_ref().is_some_and(|o| labs.contains(&o.lab)) {
             drop(docker::remove(&engine, &left).await);
         }

@@ -17,8 +17,8 @@ use replab::app::recorder::{Recorder, RecordingTarget};
 use replab::app::session::{LabSession, TICK};
 use replab::app::signals;
 use replab::model::basics::ids::OpId;
-use replab::model::commands::admit::admit;
-use replab::model::commands::{Command, Origin};
+use replab::model::commands::admit::check_admission;
+use replab::model::commands::{Command, CommandOrigin};
 use replab::model::lab::messages::{LabConfig, Msg, WriterPlan};
 use replab::model::nodes::topology::Topology;
 use replab::model::{LabStage, Model, NodeName};
@@ -49,7 +49,7 @@ impl Harness<ProcessRuntime> {
         let env = TestEnv::on(Backend::Process)?;
         let programs = Programs::find(None, None).expect("they are there");
         let lab = owner::new_lab_id();
-        let runtime = ProcessRuntime::new(owner::current(lab.clone()), &env.dirs(), programs).unwrap();
+        let runtime = ProcessRuntime::new(owner::this_process_as_owner(lab.clone()), &env.dirs(), programs).unwrap();
         Some(Self::open(env, runtime, lab, (topology, writer)).await)
     }
 
@@ -60,7 +60,7 @@ impl Harness<ProcessRuntime> {
         let lab = owner::new_lab_id();
         let header = Header { replab_recording: FORMAT, lab: lab.clone(), ..Header::default() };
         let recorder = Recorder::start(&RecordingTarget::File(file.to_owned()), header).unwrap();
-        let runtime = ProcessRuntime::new(owner::current(lab.clone()), &env.dirs(), programs).unwrap();
+        let runtime = ProcessRuntime::new(owner::this_process_as_owner(lab.clone()), &env.dirs(), programs).unwrap();
         Some(Self::open_recorded(env, runtime, lab, (topology, writer), Some(recorder)).await)
     }
 }
@@ -83,7 +83,7 @@ impl Harness<DockerRuntime> {
         let (engine, image) = super::images::engine_or_skip(major).await?;
         let mut proxy = EngineProxy::new(engine.socket());
         proxy.open(true);
-        let through = Engine::at(&proxy.socket()).await.expect("the engine behind the proxy");
+        let through = Engine::connect_to_socket(&proxy.socket()).await.expect("the engine behind the proxy");
         Some((Self::on(through, image, (owner::new_lab_id(), RelayMode::Auto), topology, writer).await, proxy))
     }
 
@@ -105,7 +105,7 @@ impl Harness<DockerRuntime> {
         let (engine, image) = super::images::engine_or_skip(major).await?;
         let mut proxy = EngineProxy::new(engine.socket());
         let gate = proxy.open_gated();
-        let through = Engine::at(&proxy.socket()).await.expect("the engine behind the proxy");
+        let through = Engine::connect_to_socket(&proxy.socket()).await.expect("the engine behind the proxy");
         let lab = owner::new_lab_id();
         let walled = async {
             let firewall = Firewall::around(&lab).await;
@@ -125,8 +125,9 @@ impl Harness<DockerRuntime> {
         writer: WriterPlan,
     ) -> Self {
         let env = TestEnv::prepared(Backend::Docker(image.major));
-        let runtime = DockerRuntime::new(owner::current(lab.clone()), engine, image).with_relays(relays);
-        let runtime = runtime.with_program(env!("CARGO_BIN_EXE_replab").into());
+        let runtime =
+            DockerRuntime::new(owner::this_process_as_owner(lab.clone()), engine, image).with_relay_mode(relays);
+        let runtime = runtime.with_relay_program(env!("CARGO_BIN_EXE_replab").into());
         if relays == RelayMode::Sidecar {
             runtime.check_connectivity(true).await.expect("a helper can be made");
         }
@@ -149,7 +150,7 @@ impl<R: Runtime> Harness<R> {
         env.register_lab(&lab);
         let key = TemplateKey::load_or_create(&env.dirs().cache).unwrap();
         let opening = LabConfig {
-            runtime: if runtime.command_line().is_some() { "docker" } else { "process" }.to_owned(),
+            runtime: if runtime.engine_cli_and_name_prefix().is_some() { "docker" } else { "process" }.to_owned(),
             lab,
             source: String::new(),
             topology,
@@ -170,12 +171,12 @@ impl<R: Runtime> Harness<R> {
     }
 
     pub fn model(&self) -> Model<'_> {
-        self.session.lab.first()
+        self.session.lab.first_group()
     }
 
     /// Opens the lab's socket in its own home.
     pub fn listen(&mut self) {
-        self.session.listen(&self.env.dirs().state.join("run")).unwrap();
+        self.session.open_control_socket(&self.env.dirs().state.join("run")).unwrap();
     }
 
     /// `replab run` against a listening lab: this shell script finds the lab's servers.
@@ -200,13 +201,13 @@ impl<R: Runtime> Harness<R> {
         let mut clock = interval(TICK);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            if let Some(found) = probe(self.session.lab.first()) {
+            if let Some(found) = probe(self.session.lab.first_group()) {
                 return found;
             }
             assert!(Instant::now() < end, "timed out waiting for {what}\n{}", self.journal());
             tokio::select! {
-                _ = self.session.next() => {}
-                _ = clock.tick() => self.session.handle(Msg::Tick),
+                _ = self.session.handle_next_messages() => {}
+                _ = clock.tick() => self.session.handle_message(Msg::Tick),
             }
         }
     }
@@ -223,10 +224,10 @@ impl<R: Runtime> Harness<R> {
         loop {
             tokio::select! {
                 done = &mut work => return done,
-                _ = self.session.next() => {}
-                _ = clock.tick() => self.session.handle(Msg::Tick),
+                _ = self.session.handle_next_messages() => {}
+                _ = clock.tick() => self.session.handle_message(Msg::Tick),
             }
-            inspect(self.session.lab.first());
+            inspect(self.session.lab.first_group());
         }
     }
 
@@ -240,11 +241,11 @@ impl<R: Runtime> Harness<R> {
     pub async fn try_command(&mut self, text: &str) -> Result<Duration, String> {
         let command: Command = text.parse().unwrap_or_else(|e| panic!("{text}: {e}"));
         // Each group validates the command separately; a refusal then appears in the journal.
-        if self.session.lab.count() == 1 {
-            admit(self.model(), &command)?;
+        if self.session.lab.group_count() == 1 {
+            check_admission(self.model(), &command)?;
         }
         let (first, began) = (self.model().shared.next_op, Instant::now());
-        self.session.submit(command, Origin::User);
+        self.session.submit(command, CommandOrigin::User);
         let ids: Vec<OpId> = (first..self.model().shared.next_op).map(OpId).collect();
         self.until_true(text, |m| ids.iter().all(|id| !m.shared.ops.contains_key(id))).await;
         let failed = ids.iter().find_map(|id| self.model().shared.finished_ops.get(id).cloned().flatten());
@@ -364,7 +365,7 @@ impl<R: Runtime> Harness<R> {
         let runtime = &self.session.context.runtime;
         let args = |data: &str| [data, "-mindepth", "1", "-delete"].map(str::to_owned);
         if self.env.backend == Backend::Process {
-            let version = runtime.path(&name(node), &NodePath::Data("PG_VERSION".to_owned()));
+            let version = runtime.server_side_path(&name(node), &NodePath::Data("PG_VERSION".to_owned()));
             let data = Path::new(&version).parent().unwrap().to_str().unwrap();
             assert!(std::process::Command::new("find").args(args(data)).status().unwrap().success());
             return;
@@ -406,7 +407,7 @@ impl<R: Runtime> Harness<R> {
         let lab = self.session.lab.shared.lab.clone();
         let mode = RunMode::silent();
         let mut ended: signals::ShutdownSignal = Box::pin(std::future::pending());
-        let played = tokio::time::timeout(DEADLINE, headless::play(self.session, &mode, &mut ended)).await;
+        let played = tokio::time::timeout(DEADLINE, headless::run_lab_to_end(self.session, &mode, &mut ended)).await;
         let code = played.expect("it comes to an end").unwrap();
         Self::assert_no_leftovers(self.env, lab).await;
         code
@@ -449,7 +450,7 @@ macro_rules! on_backends {
             #[$processes]
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn as_processes() {
-                if let Some(harness) = Harness::of_processes(Topology::primary_with(2), $writer).await {
+                if let Some(harness) = Harness::of_processes(Topology::primary_with_standbys(2), $writer).await {
                     super::$name(harness).await;
                 }
             }
@@ -457,7 +458,7 @@ macro_rules! on_backends {
             #[ignore = "long: the extended suite runs it"]
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn in_docker_17() {
-                if let Some(harness) = Harness::in_docker(17, Topology::primary_with(2), $writer).await {
+                if let Some(harness) = Harness::in_docker(17, Topology::primary_with_standbys(2), $writer).await {
                     super::$name(harness).await;
                 }
             }
@@ -465,7 +466,7 @@ macro_rules! on_backends {
             #[ignore = "long: the extended suite runs it"]
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn in_docker_18() {
-                if let Some(harness) = Harness::in_docker(18, Topology::primary_with(2), $writer).await {
+                if let Some(harness) = Harness::in_docker(18, Topology::primary_with_standbys(2), $writer).await {
                     super::$name(harness).await;
                 }
             }
@@ -473,7 +474,7 @@ macro_rules! on_backends {
             #[ignore = "long: the extended suite runs it"]
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn in_docker_19() {
-                if let Some(harness) = Harness::in_docker(19, Topology::primary_with(2), $writer).await {
+                if let Some(harness) = Harness::in_docker(19, Topology::primary_with_standbys(2), $writer).await {
                     super::$name(harness).await;
                 }
             }

@@ -2,7 +2,7 @@
 //! The engine and the images that tests use: built from Debian's packages when they aren't here. Without an engine a test
 //! says that it is skipped; where `CI` is true that is a failure.
 
-use replab::runtime::docker::{self, Engine, Image, ImageChoice, build_refusal};
+use replab::runtime::docker::{self, Engine, Image, ImageChoice, why_image_cannot_be_built};
 
 /// The engine and the built image of this version, or None after saying why a test is skipped.
 pub async fn engine_or_skip(major: u32) -> Option<(Engine, Image)> {
@@ -18,7 +18,7 @@ pub async fn engine_or_skip(major: u32) -> Option<(Engine, Image)> {
 
 /// Whether an image can't be built here, where that may be: not on CI.
 pub fn no_builds() -> bool {
-    let Some(why) = build_refusal(&ImageChoice::default()) else { return false };
+    let Some(why) = why_image_cannot_be_built(&ImageChoice::default()) else { return false };
     assert!(std::env::var("CI").as_deref() != Ok("true"), "can't be tested: {why}");
     println!("skipped: {why}");
     true

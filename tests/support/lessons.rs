@@ -11,7 +11,7 @@ use replab::scenario;
 /// Whether a lesson can be played as processes: Debian 12 has the programs of 15, and processes have no share of the processors.
 pub fn runs_as_processes(lesson: &str) -> bool {
     let scenario = scenario::load(lesson).unwrap();
-    scenario.requires.is_none_or(|least| least <= 15) && !scenario.script.shares_processors()
+    scenario.requires.is_none_or(|least| least <= 15) && !scenario.script.needs_cpu_shares()
 }
 
 /// Panics unless the recording, played again from its messages alone, gives this report.

@@ -132,7 +132,7 @@ impl Lab {
         let files = conf::primary_files(&name.parse().unwrap(), &self.passwords, &[], &own);
         let server = self.start(name, &files);
         server.control.wait_until_ready(START).await.unwrap();
-        let statements = self.passwords.statements().unwrap();
+        let statements = self.passwords.set_passwords_sql().unwrap();
         server.control.initialize_cluster(&statements, &self.passwords, "00000000", &[]).await.unwrap();
         server
     }
@@ -249,7 +249,7 @@ fn temp_dir() -> TempDir {
 fn make_template(bin: &Path) -> (TempDir, TemplateKey) {
     let dir = temp_dir();
     let key = TemplateKey::random().unwrap();
-    let template = conf::template(&key, 0);
+    let template = conf::template_spec(&key, 0);
     let data = dir.path().join("data");
     let mut initdb = command(&bin.join("initdb"));
     initdb.arg("-D").arg(&data).args(["-U", "postgres", "--auth=trust"]).args(&template.initdb);

@@ -3,7 +3,7 @@
 #![allow(dead_code, reason = "each test program uses another part")]
 
 use replab::model::basics::ids::OpId;
-use replab::model::commands::Origin;
+use replab::model::commands::CommandOrigin;
 use replab::model::lab::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
 use replab::model::nodes::sample::{
     NodeObservation, NodeSettings, NodeState, Observation, ReceiverRow, Role, Sample, SenderRow, WaitingCommit,
@@ -35,7 +35,7 @@ pub struct Lab {
 impl Lab {
     /// A lab that is starting.
     pub fn opened(standbys: u32, script: Option<&str>, disk_floor: u64) -> Self {
-        Self::of(Topology::primary_with(standbys), script, disk_floor)
+        Self::of(Topology::primary_with_standbys(standbys), script, disk_floor)
     }
 
     /// The same with any topology.
@@ -58,11 +58,12 @@ impl Lab {
 
     /// Starts all servers and completes startup; no node has been sampled yet.
     pub fn finish_startup(&mut self) {
-        let names: Vec<String> = self.model.groups.iter().flat_map(Group::names).map(ToString::to_string).collect();
+        let names: Vec<String> =
+            self.model.groups.iter().flat_map(Group::node_names).map(ToString::to_string).collect();
         for node in &names {
             self.state(node, NodeState::Running);
         }
-        self.done(0, Ok(brought_up(7..7 + self.model.count() as u64)));
+        self.done(0, Ok(brought_up(7..7 + self.model.group_count() as u64)));
     }
 
     pub fn msg(&mut self, msg: Msg) -> Vec<Effect> {
@@ -76,7 +77,7 @@ impl Lab {
     }
 
     pub fn command(&mut self, text: &str) -> Vec<Effect> {
-        self.msg(Msg::Command(text.parse().unwrap(), Origin::User))
+        self.msg(Msg::Command(text.parse().unwrap(), CommandOrigin::User))
     }
 
     pub fn done(&mut self, id: u64, result: Result<OpOutput, String>) -> Vec<Effect> {

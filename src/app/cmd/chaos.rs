@@ -13,13 +13,13 @@ use crate::app::print::{self, print_message};
 use crate::app::session::{LabSession, TICK};
 use crate::app::setup::RuntimeNeeds;
 use crate::app::signals::{self, ShutdownSignal};
-use crate::app::{LabSpec, Purpose, close_lab, open};
+use crate::app::{LabSpec, Purpose, close_lab, open_lab_then_start_screen};
 use crate::chaos::scenario::{COMMAND_TIMEOUT_MS, CommandLog};
-use crate::chaos::{Chaos, NodeRoles, invariants, primaries, repair, with_settings};
+use crate::chaos::{Chaos, NodeRoles, invariants, primaries, repair, with_chaos_settings};
 use crate::cli::{ChaosArgs, GlobalOptions, UsageError, exit};
-use crate::model::basics::text::plural;
-use crate::model::commands::admit::admit;
-use crate::model::commands::{Command, HandoverCommand, Origin, Rate, RuleCommand, WorkloadCommand};
+use crate::model::basics::text::count_with_noun;
+use crate::model::commands::admit::check_admission;
+use crate::model::commands::{Command, CommandOrigin, HandoverCommand, Rate, RuleCommand, WorkloadCommand};
 use crate::model::failover::lineage::RejoinedBy;
 use crate::model::lab::messages::WriterPlan;
 use crate::model::nodes::topology::Topology;
@@ -40,12 +40,12 @@ pub(in crate::app) struct ChaosOptions {
     file: PathBuf,
 }
 
-pub fn topology(standbys: u32) -> Topology {
-    with_settings(Topology::primary_with(standbys))
+pub fn chaos_topology(standbys: u32) -> Topology {
+    with_chaos_settings(Topology::primary_with_standbys(standbys))
 }
 
 /// The writer, paused until the first round starts.
-pub fn writer() -> WriterPlan {
+pub fn paused_writer_plan() -> WriterPlan {
     WriterPlan { rate: Rate::PerSecond(100), paused: true, ..WriterPlan::default() }
 }
 
@@ -57,8 +57,9 @@ pub(in crate::app) async fn run(common: &GlobalOptions, args: ChaosArgs) -> Resu
     let file = args.write.clone().unwrap_or_else(|| format!("chaos-{seed}.toml").into());
     let mode = RunMode { reports: args.reports.clone(), ..RunMode::from_args(common, true) };
     if let Some(masters) = args.masters {
-        let text = primaries::draft(seed, (masters.into(), 0), args.length.as_millis() as u64).text();
-        let code = open(common, LabSpec::generated("chaos", &text)?, &mode).await?;
+        let text =
+            primaries::generate_scenario_draft(seed, (masters.into(), 0), args.length.as_millis() as u64).to_toml();
+        let code = open_lab_then_start_screen(common, LabSpec::from_generated_scenario("chaos", &text)?, &mode).await?;
         if code == exit::FAILED
             && let Some(name) = save_scenario(&file, &text)
         {
@@ -67,12 +68,15 @@ pub(in crate::app) async fn run(common: &GlobalOptions, args: ChaosArgs) -> Resu
         return Ok(code);
     }
     let chaos = Chaos::new(seed, args.faults.clone());
-    let links = chaos.kinds.iter().any(|kind| kind.faults_links());
-    let needs =
-        RuntimeNeeds { links, freezer: chaos.kinds.iter().any(|kind| kind.freezes()), ..RuntimeNeeds::default() };
-    let sandbox = LabSpec::sandbox(topology(args.standbys));
+    let links = chaos.kinds.iter().any(|kind| kind.affects_only_links());
+    let needs = RuntimeNeeds {
+        links,
+        freezer: chaos.kinds.iter().any(|kind| kind.may_freeze_node()),
+        ..RuntimeNeeds::default()
+    };
+    let sandbox = LabSpec::sandbox(chaos_topology(args.standbys));
     let purpose = Purpose::Chaos(ChaosOptions { chaos, args, file });
-    open(common, LabSpec { purpose, writer: writer(), needs, ..sandbox }, &mode).await
+    open_lab_then_start_screen(common, LabSpec { purpose, writer: paused_writer_plan(), needs, ..sandbox }, &mode).await
 }
 
 /// Writes the scenario of a failed run. Returns the file's name, or prints why it can't be written.
@@ -90,9 +94,10 @@ pub(in crate::app) async fn play<R: Runtime>(
     ended: &mut ShutdownSignal,
 ) -> Result<u8> {
     let mut run = ChaosRun::new(session, options, mode);
-    let played = signals::until_shutdown(run.run_rounds(), ended).await;
+    let played = signals::run_until_shutdown(run.run_rounds(), ended).await;
     let ChaosRun { session, command_log, mut report, first_entry, .. } = run;
-    report.replay = report.failure.as_ref().and_then(|why| save_scenario(&options.file, &command_log.text(why)));
+    report.replay =
+        report.failure.as_ref().and_then(|why| save_scenario(&options.file, &command_log.to_scenario_text(why)));
     let failed = report.failure.is_some();
     let report = Report { chaos: Some(report), ..Report::from_lab(&session.lab) };
     let printed = print_summary(&session.lab.shared, &report, mode, first_entry);
@@ -111,7 +116,7 @@ fn print_summary(lab: &Shared, report: &Report, mode: &RunMode, first_entry: usi
         print::print(&report.json())?;
     } else if !mode.quiet {
         if chaos.failure.is_some() {
-            print::print(&format!("\nwhat happened in that round:\n{}", journal(lab, first_entry)))?;
+            print::print(&format!("\nwhat happened in that round:\n{}", format_journal_since(lab, first_entry)))?;
         }
         let (writes, lost) = (report.writes.summary(), report.writes.lost);
         print::print(&format!("\n{}\n{writes}; {lost} acknowledged writes missing on the primary\n", chaos.summary()))?;
@@ -128,8 +133,8 @@ fn print_summary(lab: &Shared, report: &Report, mode: &RunMode, first_entry: usi
     Ok(())
 }
 
-fn journal(lab: &Shared, first_entry: usize) -> String {
-    lab.journal.since(first_entry).map(print::journal_line).collect()
+fn format_journal_since(lab: &Shared, first_entry: usize) -> String {
+    lab.journal.entries_since(first_entry).map(print::journal_line).collect()
 }
 
 /// The error says which invariant was violated.
@@ -160,7 +165,8 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
             within_ms: args.within.as_millis() as u64,
             ..ChaosReport::default()
         };
-        let command_log = CommandLog::new(chaos.seed, session.lab.shared.topology.settings.clone(), writer());
+        let command_log =
+            CommandLog::new(chaos.seed, session.lab.shared.topology.settings.clone(), paused_writer_plan());
         let silent = mode.is_silent();
         Self {
             session,
@@ -176,10 +182,10 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
 
     /// A chaos lab has exactly one group.
     fn model(&self) -> Model<'_> {
-        self.session.lab.first()
+        self.session.lab.first_group()
     }
 
-    fn round_report(&mut self) -> &mut RoundReport {
+    fn current_round_report(&mut self) -> &mut RoundReport {
         self.report.rounds.last_mut().expect("a round has started")
     }
 
@@ -189,7 +195,7 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
 
     /// Runs the lab until `holds` is true, or until the time limit (false).
     async fn wait_until(&mut self, limit: Duration, condition: impl Fn(Model) -> bool) -> bool {
-        self.session.run_until(Some(limit), |lab| condition(lab.first())).await
+        self.session.run_until(Some(limit), |lab| condition(lab.first_group())).await
     }
 
     async fn run_for(&mut self, time: Duration) {
@@ -201,17 +207,17 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
         if self.model().abort_reason().is_some() {
             return Ok(());
         }
-        let standbys = plural(self.report.standbys as u64, "standby");
+        let standbys = count_with_noun(self.report.standbys as u64, "standby");
         self.print_line(&format!("chaos with seed {}: a primary, {standbys}", self.report.seed))?;
         let started = Instant::now();
         for number in 1.. {
-            let checked = self.round(number).await;
+            let checked = self.run_round(number).await;
             if let Some(round) = self.report.rounds.last_mut() {
                 let ledger = &self.session.lab.groups[0].ledger;
                 (round.acked, round.guaranteed) = (ledger.counts().acked, ledger::count(&ledger.guaranteed));
-                let line = round.line();
+                let line = round.summary_line();
                 if self.options.args.journal {
-                    self.print_line(&journal(&self.session.lab.shared, self.first_entry))?;
+                    self.print_line(&format_journal_since(&self.session.lab.shared, self.first_entry))?;
                 }
                 self.print_line(&line)?;
             }
@@ -224,10 +230,10 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
         Ok(())
     }
 
-    async fn round(&mut self, number: u32) -> InvariantResult {
-        let roles = NodeRoles::of(self.model()).ok_or("there is no primary")?;
-        let round = self.options.chaos.round(number, &roles);
-        self.first_entry = self.model().shared.journal.written();
+    async fn run_round(&mut self, number: u32) -> InvariantResult {
+        let roles = NodeRoles::from_model(self.model()).ok_or("there is no primary")?;
+        let round = self.options.chaos.generate_round(number, &roles);
+        self.first_entry = self.model().shared.journal.total_entries_written();
         self.report.rounds.push(RoundReport {
             number,
             at_ms: now_ms(&self.session),
@@ -247,36 +253,37 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
             WorkloadCommand::Commit(round.level).into(),
             WorkloadCommand::Resume.into(),
         ] {
-            let done = self.command(&command).await?;
+            let done = self.run_command(&command).await?;
             if done.outcome != "done" {
                 return Err(format!("`{command}` on a healthy lab: {}", done.why.unwrap_or_default()));
             }
         }
         for action in round.actions {
             self.run_for(Duration::from_millis(action.after_ms)).await;
-            self.wait_until(Duration::from_millis(action.retry_ms), |m| admit(m, &action.command).is_ok()).await;
-            let done = self.command(&action.command).await?;
-            self.round_report().actions.push(done);
+            self.wait_until(Duration::from_millis(action.retry_ms), |m| check_admission(m, &action.command).is_ok())
+                .await;
+            let done = self.run_command(&action.command).await?;
+            self.current_round_report().actions.push(done);
         }
         self.run_for(Duration::from_millis(round.hold_ms)).await;
-        self.repair().await?;
+        self.repair_cluster().await?;
         self.check_invariants().await
     }
 
     /// Runs a command to completion. A refused command changes nothing.
-    async fn command(&mut self, command: &Command) -> InvariantResult<ActionReport> {
-        Ok(self.issue(command, |_, _| false).await?.0)
+    async fn run_command(&mut self, command: &Command) -> InvariantResult<ActionReport> {
+        Ok(self.issue_command(command, |_, _| false).await?.0)
     }
 
     /// Like `command`, but returns the operations too, and doesn't wait for those in the background.
-    async fn issue(
+    async fn issue_command(
         &mut self,
         command: &Command,
         is_background: fn(Model, &Op) -> bool,
     ) -> InvariantResult<(ActionReport, Vec<OpId>)> {
         let mut done =
             ActionReport { at_ms: now_ms(&self.session), command: command.to_string(), ..ActionReport::default() };
-        if let Err(why) = admit(self.model(), command) {
+        if let Err(why) = check_admission(self.model(), command) {
             return Ok((ActionReport { outcome: "refused".to_owned(), why: Some(why), ..done }, Vec::new()));
         }
         if self.pending_repairs.is_empty() {
@@ -286,7 +293,7 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
             self.command_log.add_concurrent_command(command);
         }
         let first = self.model().shared.next_op;
-        self.session.submit(command.clone(), Origin::Script);
+        self.session.submit(command.clone(), CommandOrigin::Script);
         let ids: Vec<OpId> = (first..self.model().shared.next_op).map(OpId).collect();
         if !self
             .wait_until(COMMAND_TIMEOUT, |m| {
@@ -297,14 +304,14 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
             return Err(format!("`{command}` has not finished after {} s", COMMAND_TIMEOUT.as_secs()));
         }
         self.idle_since = Instant::now();
-        update_report(&mut done, &ids, &self.session);
+        update_report_if_finished(&mut done, &ids, &self.session);
         Ok((done, ids))
     }
 
     /// Heals the faults and rejoins nodes that don't recover automatically, within the time limits.
-    async fn repair(&mut self) -> InvariantResult {
+    async fn repair_cluster(&mut self) -> InvariantResult {
         if self.model().detector.auto.is_some() {
-            self.run_repair(&HandoverCommand::AutoFailover(None).into()).await?;
+            self.run_repair_command(&HandoverCommand::AutoFailover(None).into()).await?;
         }
         if !self.wait_until(COMMAND_TIMEOUT, |m| m.shared.ops.is_empty()).await {
             return Err(format!("an operation is still running after {} s", COMMAND_TIMEOUT.as_secs()));
@@ -315,16 +322,18 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
         let (mut since, mut acked) = (self.session.now(), self.model().ledger.counts().acked);
         loop {
             let idle_ms = last.elapsed().as_millis() as u64;
-            let next = repair::next(self.model(), idle_ms).filter(|command| admit(self.model(), command).is_ok());
+            let next = repair::next_repair_command(self.model(), idle_ms)
+                .filter(|command| check_admission(self.model(), command).is_ok());
             if let Some(command) = &next {
-                self.run_repair(command).await?;
+                self.run_repair_command(command).await?;
                 last = Instant::now();
             }
             if next.is_some() || !self.model().shared.ops.is_empty() {
                 (since, acked) = (self.session.now(), self.model().ledger.counts().acked);
             }
             if let Some(round) = self.report.rounds.last_mut() {
-                self.pending_repairs.retain(|(at, ids)| !update_report(&mut round.repairs[*at], ids, &self.session));
+                self.pending_repairs
+                    .retain(|(at, ids)| !update_report_if_finished(&mut round.repairs[*at], ids, &self.session));
             }
             let mut health = repair::check_healthy(self.model(), since);
             if health.is_ok() && self.model().ledger.counts().acked <= acked {
@@ -335,27 +344,27 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
             let (took, limit) = (started.elapsed(), self.options.args.within * if rebuilt { 2 } else { 1 });
             if health.is_ok() || took > limit {
                 self.command_log.expect_healthy(self.report.standbys, limit.as_millis() as u64);
-                return evaluate_repair(self.round_report(), health, rebuilt, took, limit);
+                return evaluate_repair(self.current_round_report(), health, rebuilt, took, limit);
             }
             self.run_for(TICK).await;
         }
     }
 
-    async fn run_repair(&mut self, command: &Command) -> InvariantResult {
-        let (done, ids) = self.issue(command, repair::is_background).await?;
+    async fn run_repair_command(&mut self, command: &Command) -> InvariantResult {
+        let (done, ids) = self.issue_command(command, repair::may_run_in_background).await?;
         if done.outcome == IN_PROGRESS {
-            let at = self.round_report().repairs.len();
+            let at = self.current_round_report().repairs.len();
             self.pending_repairs.push((at, ids));
         }
-        self.round_report().repairs.push(done);
+        self.current_round_report().repairs.push(done);
         Ok(())
     }
 
     /// Reads all nodes, and again if one doesn't answer in time: the machine may only be busy.
-    async fn read_all(&mut self) -> InvariantResult {
+    async fn read_rows_of_all_nodes(&mut self) -> InvariantResult {
         let started = Instant::now();
         loop {
-            self.command(&Command::VERIFY).await?;
+            self.run_command(&Command::VERIFY).await?;
             let read = self.model().verification.as_ref().is_some_and(|v| v.unread.is_empty());
             if read || started.elapsed() >= self.options.args.within {
                 return Ok(());
@@ -365,15 +374,18 @@ impl<'a, R: Runtime> ChaosRun<'a, R> {
 
     /// Pauses the writer, waits until every standby has replayed everything, reads all nodes and checks the invariants.
     async fn check_invariants(&mut self) -> InvariantResult {
-        self.command(&WorkloadCommand::Pause.into()).await?;
+        self.run_command(&WorkloadCommand::Pause.into()).await?;
         let (since, within) = (self.session.now(), self.options.args.within);
-        self.wait_until(within, |m| m.writer.has_recorded(since) && repair::check_caught_up(m, since).is_ok()).await;
+        self.wait_until(within, |m| {
+            m.writer.has_recorded_writes_until(since) && repair::check_caught_up(m, since).is_ok()
+        })
+        .await;
         self.command_log.expect_caught_up(within.as_millis() as u64);
         repair::check_caught_up(self.model(), since)
             .map_err(|why| format!("{} s after the writer paused {why}", within.as_secs()))?;
         let since = self.session.now();
-        self.read_all().await?;
-        self.command_log.expect_sound();
+        self.read_rows_of_all_nodes().await?;
+        self.command_log.expect_invariants_hold();
         if let (Some(round), Some(v)) = (self.report.rounds.last_mut(), &self.session.lab.groups[0].verification) {
             (round.lost, round.verdict) = (v.lost, Some(v.verdict.word().to_owned()));
         }
@@ -387,7 +399,7 @@ fn now_ms<R: Runtime>(session: &LabSession<R>) -> u64 {
 }
 
 /// Updates the report of a command with these operations; true when the command has finished.
-fn update_report<R: Runtime>(action: &mut ActionReport, ids: &[OpId], session: &LabSession<R>) -> bool {
+fn update_report_if_finished<R: Runtime>(action: &mut ActionReport, ids: &[OpId], session: &LabSession<R>) -> bool {
     let finished = !ids.iter().any(|id| session.lab.shared.ops.contains_key(id));
     action.ms = now_ms(session) - action.at_ms;
     action.why = ids.iter().find_map(|id| session.lab.shared.finished_ops.get(id).cloned().flatten());

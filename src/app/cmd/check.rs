@@ -5,7 +5,7 @@ use serde_json::json;
 
 use crate::app::print::{print, print_json, print_message};
 use crate::cli::{GlobalOptions, exit};
-use crate::model::safe_text;
+use crate::model::escape_control_chars;
 use crate::scenario::{self, Diagnostics, LoadError, Severity};
 
 /// Prints each file's diagnostics on standard error, and one line for each valid file.
@@ -13,7 +13,7 @@ pub fn run(common: &GlobalOptions, files: &[String]) -> Result<u8> {
     let mut code = exit::OK;
     let mut rows = Vec::new();
     for file in files {
-        let diagnostics = match scenario::check_named(file) {
+        let diagnostics = match scenario::load_and_check(file) {
             Ok(found) => found,
             // A file that isn't UTF-8 gets a diagnostic with a position, too.
             Err(LoadError::Invalid(diagnostics)) => diagnostics,
@@ -54,12 +54,12 @@ pub fn print_diagnostics(diagnostics: &Diagnostics) -> std::io::Result<()> {
         print_message(&format!("{diagnostic}\n"))?;
     }
     let file = diagnostics.shown.first().map_or("", |diagnostic| &diagnostic.file);
-    print_message(&format!("{file}: {}", diagnostics.count().unwrap_or_default()))
+    print_message(&format!("{file}: {}", diagnostics.count_summary().unwrap_or_default()))
 }
 
 fn print_summary(common: &GlobalOptions, file: &str, diagnostics: &Diagnostics) -> Result<()> {
-    let file = safe_text(file);
-    match diagnostics.count() {
+    let file = escape_control_chars(file);
+    match diagnostics.count_summary() {
         Some(count) if diagnostics.has_errors() => print_message(&format!("{file}: {count}"))?,
         _ if common.quiet => {}
         Some(count) => print(&format!("{file}: no errors, {count}\n"))?,

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use color_eyre::eyre::{Result, bail};
 
 use crate::app::headless::RunMode;
-use crate::app::{LabSpec, NextScreen, open_one, start_screen};
+use crate::app::{LabSpec, NextScreen, open_and_run_lab, run_start_screen};
 use crate::cli::{GlobalOptions, UsageError, exit};
 use crate::scenario::{self, LoadError};
 use crate::ui::class::Schedule;
@@ -25,14 +25,14 @@ pub async fn run(common: &GlobalOptions, lessons: &[String], length: Option<Dura
     let mode = RunMode::from_args(common, headless);
     let started = Instant::now();
     let mut worst = exit::OK;
-    let schedules = Schedule::of(&lessons, length.map(|time| time.as_secs() / 60));
+    let schedules = Schedule::for_lessons(&lessons, length.map(|time| time.as_secs() / 60));
     for (schedule, (name, _)) in schedules.into_iter().zip(&lessons) {
         let before_us = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
         let mode = RunMode { class: Some(Schedule { before_us, ..schedule }), ..mode.clone() };
-        let (code, after) = open_one(common, LabSpec::lesson(common, name)?, &mode).await?;
+        let (code, after) = open_and_run_lab(common, LabSpec::lesson(common, name)?, &mode).await?;
         worst = worst.max(code);
         match after {
-            NextScreen::Start => return start_screen(common, &mode.classroom).await,
+            NextScreen::Start => return run_start_screen(common, &mode.classroom).await,
             NextScreen::Nothing if !mode.headless || code > exit::FAILED => return Ok(code),
             NextScreen::Nothing | NextScreen::Lesson(_) => {}
         }

@@ -7,29 +7,29 @@ use color_eyre::eyre::Result;
 use tokio::time::sleep;
 
 use crate::app::print::{print, print_json, print_message};
-use crate::app::setup::hint;
+use crate::app::setup::format_hint_suffix;
 use crate::app::{files, paths, socket};
 use crate::cli::{CleanArgs, GlobalOptions, UsageError, exit};
-use crate::model::safe_text;
+use crate::model::escape_control_chars;
 use crate::runtime::docker::{self, Engine};
 use crate::runtime::process::clean as process_clean;
 use crate::runtime::{Leftover, RuntimeError, owner};
 
 /// The resources that labs left or still use, on the engine (if reachable) and on disk.
-pub async fn leftovers(engine: Option<&Engine>) -> Result<Vec<Leftover>> {
-    let mut found = process_clean::leftovers(&paths::dirs()?);
-    found.extend(socket::leftovers(&paths::sockets()?));
+pub async fn find_leftovers(engine: Option<&Engine>) -> Result<Vec<Leftover>> {
+    let mut found = process_clean::list_leftovers(&paths::xdg_base_dirs()?);
+    found.extend(socket::list_socket_leftovers(&paths::sockets_dir()?));
     found.extend(docker::abandoned_builds());
-    found.extend(docker::abandoned_forwards());
+    found.extend(docker::abandoned_forward_dirs());
     if let Some(engine) = engine {
-        found.extend(docker::leftovers(engine, owner::alive).await?);
-        found.extend(docker::templates(engine).await?);
+        found.extend(docker::list_leftovers(engine, owner::is_alive).await?);
+        found.extend(docker::list_cached_images(engine).await?);
     }
     Ok(found)
 }
 
 /// What `clean` removes without `--all`: resources of this user's labs whose process is gone.
-pub fn orphans(all: &[Leftover]) -> Vec<&Leftover> {
+pub fn filter_orphaned(all: &[Leftover]) -> Vec<&Leftover> {
     let me = rustix::process::geteuid().as_raw();
     all.iter().filter(|l| !l.alive && l.owner.as_ref().is_some_and(|o| o.uid == me)).collect()
 }
@@ -38,26 +38,26 @@ pub fn orphans(all: &[Leftover]) -> Vec<&Leftover> {
 const ENGINE_RESCAN_DELAY: Duration = Duration::from_secs(1);
 
 impl CleanArgs {
-    fn select<'a>(&self, found: &'a [Leftover]) -> Vec<&'a Leftover> {
+    fn select_for_removal<'a>(&self, found: &'a [Leftover]) -> Vec<&'a Leftover> {
         let is_named = |left: &&Leftover| {
             self.labs.is_empty() || left.owner.as_ref().is_some_and(|owner| self.labs.contains(&owner.lab))
         };
-        if self.all { found.iter().collect() } else { orphans(found).into_iter().filter(is_named).collect() }
+        if self.all { found.iter().collect() } else { filter_orphaned(found).into_iter().filter(is_named).collect() }
     }
 
     /// Refuses a name that no lab has, or that of a running lab.
-    fn validate(&self, found: &[Leftover]) -> Result<(), UsageError> {
+    fn validate_lab_names(&self, found: &[Leftover]) -> Result<(), UsageError> {
         let labs =
             |of: &[&Leftover]| of.iter().filter_map(|l| Some(l.owner.as_ref()?.lab.clone())).collect::<BTreeSet<_>>();
-        let (orphaned, all) = (labs(&orphans(found)), labs(&found.iter().collect::<Vec<_>>()));
+        let (orphaned, all) = (labs(&filter_orphaned(found)), labs(&found.iter().collect::<Vec<_>>()));
         let Some(lab) = self.labs.iter().find(|lab| !orphaned.contains(*lab)) else { return Ok(()) };
         let why = if all.contains(lab) {
             format!("lab {lab} is running, here or on another machine, or belongs to another user: quit it first")
         } else if orphaned.is_empty() {
-            format!("no lab {} was left behind, and no other lab either", safe_text(lab))
+            format!("no lab {} was left behind, and no other lab either", escape_control_chars(lab))
         } else {
             let orphaned = orphaned.into_iter().collect::<Vec<_>>().join(", ");
-            format!("no lab {} was left behind; leftover labs: {orphaned}", safe_text(lab))
+            format!("no lab {} was left behind; leftover labs: {orphaned}", escape_control_chars(lab))
         };
         Err(UsageError(why))
     }
@@ -67,18 +67,18 @@ pub async fn run(common: &GlobalOptions, args: &CleanArgs) -> Result<u8> {
     let args = &CleanArgs { dry_run: args.dry_run || common.read_only, ..args.clone() };
     let (engine, engine_error) = match Engine::connect_if_any().await {
         Ok(engine) => (engine, None),
-        Err(e) => (None, Some(format!("{}{}", e.why, hint(&e)))),
+        Err(e) => (None, Some(format!("{}{}", e.why, format_hint_suffix(&e)))),
     };
     let mut cleanup = Cleanup { common, args, engine, engine_error, removed: Vec::new(), failures: Vec::new() };
     if !args.labs.is_empty() {
-        let found = cleanup.scan().await?;
-        if let (Err(why), Some(engine_error)) = (args.validate(&found), &cleanup.engine_error) {
+        let found = cleanup.scan_for_leftovers().await?;
+        if let (Err(why), Some(engine_error)) = (args.validate_lab_names(&found), &cleanup.engine_error) {
             print_message(&format!("{why}; but the Docker engine was not checked: {engine_error}"))?;
             return Ok(exit::ENGINE);
         }
-        args.validate(&found)?;
+        args.validate_lab_names(&found)?;
     }
-    let spared = cleanup.until_clean().await?;
+    let spared = cleanup.remove_until_clean().await?;
     cleanup.print_result(spared)
 }
 
@@ -95,9 +95,9 @@ struct Cleanup<'a> {
 
 impl Cleanup<'_> {
     /// Searches and removes until nothing more is found. Returns how many resources with an owner the last search found.
-    async fn until_clean(&mut self) -> Result<usize> {
+    async fn remove_until_clean(&mut self) -> Result<usize> {
         loop {
-            let found = self.scan().await?;
+            let found = self.scan_for_leftovers().await?;
             let before = self.removed.len();
             self.remove_found(&found).await?;
             let removed_labs = self.removed[before..].iter().any(|left| left.owner.is_some());
@@ -109,11 +109,11 @@ impl Cleanup<'_> {
     }
 
     /// If the engine goes away meanwhile, the rest is still searched.
-    async fn scan(&mut self) -> Result<Vec<Leftover>> {
-        match leftovers(self.engine.as_ref()).await {
+    async fn scan_for_leftovers(&mut self) -> Result<Vec<Leftover>> {
+        match find_leftovers(self.engine.as_ref()).await {
             Err(why) if self.engine.take().is_some() => {
                 self.engine_error = Some(why.to_string());
-                leftovers(None).await
+                find_leftovers(None).await
             }
             found => found,
         }
@@ -121,11 +121,11 @@ impl Cleanup<'_> {
 
     async fn remove_found(&mut self, found: &[Leftover]) -> Result<()> {
         self.failures.clear();
-        for left in self.args.select(found) {
+        for left in self.args.select_for_removal(found) {
             if self.removed.iter().any(|one| one.id == left.id) {
                 continue;
             }
-            match if self.args.dry_run { Ok(()) } else { remove(self.engine.as_ref(), left).await } {
+            match if self.args.dry_run { Ok(()) } else { remove_leftover(self.engine.as_ref(), left).await } {
                 Ok(()) => {
                     if !self.common.quiet && !self.common.json {
                         let verb = if self.args.dry_run { "would remove" } else { "removed" };
@@ -133,13 +133,13 @@ impl Cleanup<'_> {
                     }
                     self.removed.push(left.clone());
                 }
-                Err(why) => self.failures.push(format!("{}: {why}{}", left.name, hint(&why))),
+                Err(why) => self.failures.push(format!("{}: {why}{}", left.name, format_hint_suffix(&why))),
             }
         }
         Ok(())
     }
 
-    fn print_result(self, spared: usize) -> Result<u8> {
+    fn print_result(self, spared_count: usize) -> Result<u8> {
         for why in &self.failures {
             print_message(why)?;
         }
@@ -147,17 +147,17 @@ impl Cleanup<'_> {
             print_message(&format!("the Docker engine was not checked: {why}"))?;
         }
         if !self.args.dry_run {
-            let kept = paths::kept_labs()?;
+            let kept = paths::kept_labs_dir()?;
             for owner in self.removed.iter().filter_map(|left| left.owner.as_ref()) {
-                files::remove(&kept.join(format!("{}.pgpass", owner.lab)))?;
+                files::remove_if_exists(&kept.join(format!("{}.pgpass", owner.lab)))?;
             }
         }
         let complete = self.failures.is_empty() && self.engine_error.is_none();
         if self.common.json {
             print_json(&self.removed)?;
         } else if self.removed.is_empty() && complete && !self.common.quiet {
-            let others = format!(" ({spared} resources belong to running labs or other users)");
-            print(&format!("nothing was left behind{}\n", if spared > 0 { &others } else { "" }))?;
+            let others = format!(" ({spared_count} resources belong to running labs or other users)");
+            print(&format!("nothing was left behind{}\n", if spared_count > 0 { &others } else { "" }))?;
         }
         Ok(match (self.engine_error, complete) {
             (Some(_), _) => exit::ENGINE,
@@ -167,14 +167,14 @@ impl Cleanup<'_> {
     }
 }
 
-async fn remove(engine: Option<&Engine>, left: &Leftover) -> Result<(), RuntimeError> {
-    match (left.kind.as_str(), engine) {
-        (socket::KIND, _) => socket::remove(left)
-            .map_err(|e| RuntimeError::new(format!("remove the socket {}", left.name), e.to_string())),
-        (docker::FORWARD, _) => docker::remove_forward(left),
-        (docker::BUILD, _) => docker::remove_build(left),
-        (_, Some(engine)) if !left.id.starts_with('/') => docker::remove(engine, left).await,
-        _ => process_clean::remove(left),
+async fn remove_leftover(engine: Option<&Engine>, leftover: &Leftover) -> Result<(), RuntimeError> {
+    match (leftover.kind.as_str(), engine) {
+        (socket::KIND, _) => socket::remove_stale_socket(leftover)
+            .map_err(|e| RuntimeError::new(format!("remove the socket {}", leftover.name), e.to_string())),
+        (docker::FORWARD, _) => docker::remove_forward_dir(leftover),
+        (docker::BUILD, _) => docker::remove_build(leftover),
+        (_, Some(engine)) if !leftover.id.starts_with('/') => docker::remove(engine, leftover).await,
+        _ => process_clean::remove(leftover),
     }
 }
 
@@ -186,7 +186,7 @@ mod tests {
     /// A running lab, another user's lab and a resource without an owner are kept.
     #[test]
     fn only_own_orphaned_labs_are_removed() {
-        let mine = owner::current("00000001");
+        let mine = owner::this_process_as_owner("00000001");
         let left = |name: &str, owner: Option<Owner>, alive| Leftover {
             kind: "folder".to_owned(),
             id: format!("/labs/{name}"),
@@ -200,11 +200,16 @@ mod tests {
             left("another's", Some(Owner { uid: mine.uid + 1, ..mine }), false),
             left("a template", None, false),
         ];
-        assert_eq!(orphans(&all), [&all[0]]);
+        assert_eq!(filter_orphaned(&all), [&all[0]]);
         let named = |lab: &str| CleanArgs { labs: vec![lab.to_owned()], ..CleanArgs::default() };
-        assert_eq!((named("00000001").select(&all), named("00000002").select(&all)), (vec![&all[0]], vec![]));
-        assert!(named("00000001").validate(&all).is_ok() && CleanArgs::default().validate(&all).is_ok());
-        let why = |lab: &str, all: &[Leftover]| named(lab).validate(all).expect_err("refused").to_string();
+        assert_eq!(
+            (named("00000001").select_for_removal(&all), named("00000002").select_for_removal(&all)),
+            (vec![&all[0]], vec![])
+        );
+        assert!(
+            named("00000001").validate_lab_names(&all).is_ok() && CleanArgs::default().validate_lab_names(&all).is_ok()
+        );
+        let why = |lab: &str, all: &[Leftover]| named(lab).validate_lab_names(all).expect_err("refused").to_string();
         assert_eq!(why("00000002", &all), "no lab 00000002 was left behind; leftover labs: 00000001");
         assert!(why("00000001", &all[1..]).contains("quit it first"));
     }

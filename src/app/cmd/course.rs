@@ -9,7 +9,7 @@ use crate::app::cmd::export::write_file;
 use crate::app::cmd::replay::{self, Recording};
 use crate::app::headless::RunMode;
 use crate::app::page::{self, html};
-use crate::app::{LabSpec, open_one, print, recorder};
+use crate::app::{LabSpec, open_and_run_lab, print, recorder};
 use crate::cli::{GlobalOptions, exit};
 use crate::model::basics::text::capitalize;
 use crate::model::lessons::script::Script;
@@ -25,11 +25,11 @@ pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: O
     let (mut written, mut worst) = (Vec::new(), exit::OK);
     for (name, lesson) in names.into_iter().zip(lessons) {
         let recording = from.unwrap_or(dir).join(recording_file_name(&lesson.script));
-        let code = if from.is_some() { exit::OK } else { record(common, name, &recording).await? };
+        let code = if from.is_some() { exit::OK } else { record_lesson_if_outdated(common, name, &recording).await? };
         match replay::from_file(&recording, true) {
             _ if code >= exit::HUNG_UP => return Ok(code),
-            Ok(recorded) if code == exit::OK && recorded.end.shared.lesson().is_some_and(succeeded) => {
-                write_lesson(common, dir, &lesson.script, &recorded)?;
+            Ok(recorded) if code == exit::OK && recorded.end.shared.lesson().is_some_and(finished_without_failures) => {
+                write_lesson_page(common, dir, &lesson.script, &recorded)?;
                 written.push(lesson);
             }
             _ => {
@@ -44,67 +44,80 @@ pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: O
     // Pages of earlier runs stay in the index.
     let paged = SHIPPED.iter().filter(|(name, _)| dir.join(format!("{name}.html")).exists());
     let mut listed = paged.map(|(name, _)| scenario::load(name)).collect::<Result<Vec<_>, _>>()?;
-    written.retain(|own| listed.iter().all(|shipped| shipped.script.stem() != own.script.stem()));
+    written.retain(|own| listed.iter().all(|shipped| shipped.script.file_stem() != own.script.file_stem()));
     listed.extend(written);
-    write_file(common, &dir.join("index.html"), &index(&listed))?;
+    write_file(common, &dir.join("index.html"), &render_index_page(&listed))?;
     Ok(worst)
 }
 
 /// Plays a lesson, unless the file already holds a successful run of the current steps.
-async fn record(common: &GlobalOptions, name: &str, file: &Path) -> Result<u8> {
+async fn record_lesson_if_outdated(common: &GlobalOptions, name: &str, file: &Path) -> Result<u8> {
     let spec = LabSpec::lesson(common, name)?;
     let is_good = |played: &Script| {
         let mut editions = spec.script.iter().chain(spec.by_version.values());
-        succeeded(played) && editions.any(|current| current.steps == played.steps)
+        finished_without_failures(played) && editions.any(|current| current.steps == played.steps)
     };
     if replay::from_file(file, true).is_ok_and(|recorded| recorded.end.shared.lesson().is_some_and(is_good)) {
         return Ok(exit::OK);
     }
     let common = GlobalOptions { record: Some(file.to_owned()), quiet: true, ..common.clone() };
-    match open_one(&common, spec, &RunMode::silent()).await {
+    match open_and_run_lab(&common, spec, &RunMode::silent()).await {
         Ok((code, _)) => Ok(code),
         // This lesson may have requirements that the others don't.
         Err(why) => Ok(print::print_message(&format!("{why:#}")).map(|()| exit::ENGINE)?),
     }
 }
 
-fn succeeded(played: &Script) -> bool {
-    played.is_over() && played.tally().1 == 0
+fn finished_without_failures(played: &Script) -> bool {
+    played.is_over() && played.passed_and_failed_counts().1 == 0
 }
 
 fn recording_file_name(script: &Script) -> String {
-    format!("{}.{}", script.stem(), recorder::EXTENSION)
+    format!("{}.{}", script.file_stem(), recorder::EXTENSION)
 }
 
-fn write_lesson(common: &GlobalOptions, dir: &Path, script: &Script, recorded: &Recording) -> Result<()> {
+fn write_lesson_page(common: &GlobalOptions, dir: &Path, script: &Script, recorded: &Recording) -> Result<()> {
     // Rewritten: a lab's own recording is readable only by its owner, and this copy must be as readable as the page.
     let recording = dir.join(recording_file_name(script));
     let fresh = recording.with_extension("new");
     let copied = fs::write(&fresh, &recorded.bytes).and_then(|()| fs::rename(&fresh, &recording));
     copied.wrap_err_with(|| format!("can't write {}", recording.display()))?;
     let mut body = Markup::default();
-    body.open("nav", &[]).leaf("a", &[("href", &"index.html")], "All lessons");
-    body.open("span", &[]).prose(&how_to_play(script)).close();
-    body.leaf("a", &[("href", &format!("./{}", recording_file_name(script)))], "Recording").close();
-    body.append(page::player(&recorded.index, &recorded.bytes, page::SIZE, page::SHADES)?.0);
-    write_file(common, &dir.join(format!("{}.html", script.stem())), &html::page(&script.title, &script.summary, body))
+    body.open("nav", &[]).text_element("a", &[("href", &"index.html")], "All lessons");
+    body.open("span", &[]).inline_markdown(&play_instructions(script)).close();
+    body.text_element("a", &[("href", &format!("./{}", recording_file_name(script)))], "Recording").close();
+    body.append(page::render_player_fragment(&recorded.index, &recorded.bytes, page::SIZE, page::SHADES)?.0);
+    write_file(
+        common,
+        &dir.join(format!("{}.html", script.file_stem())),
+        &html::page(&script.title, &script.summary, body),
+    )
 }
 
-fn how_to_play(script: &Script) -> String {
+fn play_instructions(script: &Script) -> String {
     let is_shipped = SHIPPED.iter().any(|(name, _)| *name == script.name);
-    let name = if is_shipped { script.name[..2].to_owned() } else { format!("{}.toml", script.stem()) };
+    let name = if is_shipped { script.name[..2].to_owned() } else { format!("{}.toml", script.file_stem()) };
     format!("Play it on real servers: `replab play {name}`")
 }
 
-fn index(lessons: &[Scenario]) -> String {
+fn render_index_page(lessons: &[Scenario]) -> String {
     let mut body = Markup::default();
     body.open("main", &[("class", &"course")]);
     for part in lessons.chunk_by(|a, b| a.level == b.level) {
-        body.leaf("h2", &[], &capitalize(&part[0].level)).open("ul", &[]);
+        body.text_element("h2", &[], &capitalize(&part[0].level)).open("ul", &[]);
         for Scenario { script, minutes, .. } in part {
             let minutes = minutes.map_or(String::new(), |minutes| format!("{minutes} minutes. "));
-            body.open("li", &[]).leaf("a", &[("href", &format!("./{}.html", script.stem()))], &script.title);
-            body.prose(&script.summary).open("small", &[]).text(&minutes).prose(&how_to_play(script)).close().close();
+            body.open("li", &[]).text_element(
+                "a",
+                &[("href", &format!("./{}.html", script.file_stem()))],
+                &script.title,
+            );
+            body.inline_markdown(&script.summary)
+                .open("small", &[])
+                .text(&minutes)
+                .inline_markdown(&play_instructions(script))
+                .close()
+                .close();
         }
         body.close();
     }

@@ -4,15 +4,15 @@ use color_eyre::eyre::{Result, eyre};
 use serde::Serialize;
 use tokio_util::task::TaskTracker;
 
-use super::clean::{leftovers, orphans};
+use super::clean::{filter_orphaned, find_leftovers};
 use crate::app::print::{print, print_json};
 use crate::app::setup::{
-    LocalPrograms, Requirements, RuntimeNeeds, capacity, check_aborted, docker_runtime, find_local_programs,
-    no_freezer, progress_printer,
+    LocalPrograms, Requirements, RuntimeNeeds, aborted_check_error, capacity, docker_runtime, find_local_programs,
+    progress_printer, why_freezing_unsupported,
 };
 use crate::app::{paths, signals};
 use crate::cli::{GlobalOptions, exit};
-use crate::model::safe_text;
+use crate::model::escape_control_chars;
 use crate::runtime::docker::{self, Engine, Image};
 use crate::runtime::{Leftover, Provision as _, RuntimeError, free_bytes, owner, versions};
 
@@ -26,19 +26,19 @@ struct DoctorCheck {
 }
 
 impl DoctorCheck {
-    fn passed(what: &'static str, found: impl Into<String>) -> Self {
-        Self { what, ok: true, found: found.into(), fix: None }
+    fn passed(check_name: &'static str, found: impl Into<String>) -> Self {
+        Self { what: check_name, ok: true, found: found.into(), fix: None }
     }
 
-    fn failed(what: &'static str, found: String, fix: Option<String>) -> Self {
-        Self { what, ok: false, found, fix }
+    fn failed(check_name: &'static str, found: String, fix: Option<String>) -> Self {
+        Self { what: check_name, ok: false, found, fix }
     }
 
-    fn from_result(what: &'static str, found: Result<String, RuntimeError>) -> Self {
-        found.map_or_else(|e| Self::failed(what, e.why, e.hint), |found| Self::passed(what, found))
+    fn from_result(check_name: &'static str, found: Result<String, RuntimeError>) -> Self {
+        found.map_or_else(|e| Self::failed(check_name, e.why, e.hint), |found| Self::passed(check_name, found))
     }
 
-    fn row(&self) -> String {
+    fn format_row(&self) -> String {
         let fix = self.fix.as_ref().map_or(String::new(), |fix| format!("\n{:22}-> {fix}", ""));
         format!("{:4} {:<16} {}{fix}\n", if self.ok { "ok" } else { "no" }, self.what, self.found)
     }
@@ -47,30 +47,35 @@ impl DoctorCheck {
 /// `replab doctor`: what works here. Succeeds if at least one runtime does.
 pub async fn run(common: &GlobalOptions) -> Result<u8> {
     let probes = TaskTracker::new();
-    signals::with_probes(check_all(common, &probes), &mut signals::shutdown(), &probes).await
+    signals::run_until_shutdown_join_probes(
+        check_all(common, &probes),
+        &mut signals::install_shutdown_handlers(),
+        &probes,
+    )
+    .await
 }
 
 async fn check_all(common: &GlobalOptions, probes: &TaskTracker) -> Result<u8> {
-    let required = Requirements::of(common, RuntimeNeeds::default())?;
+    let required = Requirements::from_options(common, RuntimeNeeds::default())?;
     let engine = Engine::connect().await;
     let mut checks = vec![DoctorCheck::from_result(
         "docker engine",
         engine.clone().map(|e| format!("reachable at {}", e.address())),
     )];
     if let Ok(engine) = &engine {
-        checks.extend(image_checks(&required, engine, probes).await);
+        checks.extend(run_image_checks(&required, engine, probes).await);
     }
-    let dirs = paths::dirs()?;
+    let dirs = paths::xdg_base_dirs()?;
     let programs = find_local_programs(&required, &dirs).map(|here| match here {
         LocalPrograms::Installed(p) => {
-            let warning = p.warning().map_or(String::new(), |warning| format!(" ({warning})"));
+            let warning = p.untested_version_warning().map_or(String::new(), |warning| format!(" ({warning})"));
             format!("PostgreSQL {} in {}{warning}", p.version(), p.dir().display())
         }
         LocalPrograms::Fetchable(client) => format!("none; {} fetches them for the first lab", client.name),
     });
     checks.extend([DoctorCheck::from_result("programs", programs), terminal_check()]);
     for (what, path, variable) in [("cache", &dirs.cache, "XDG_CACHE_HOME"), ("state", &dirs.state, "XDG_STATE_HOME")] {
-        let written = capacity::probe_write(path, variable);
+        let written = capacity::check_dir_writable(path, variable);
         checks.push(DoctorCheck::from_result(what, written.map(|()| format!("{} (writable)", path.display()))));
     }
     let free = free_bytes(&dirs.state).map_or_else(|e| e.to_string(), |b| format!("{:.1} GB free", b as f64 / 1e9));
@@ -80,29 +85,30 @@ async fn check_all(common: &GlobalOptions, probes: &TaskTracker) -> Result<u8> {
     ));
     checks.push(DoctorCheck::from_result(
         "limits",
-        capacity::check_limits(required.allows_process()).map(|()| "high enough".to_owned()),
+        capacity::raise_and_check_rlimits(required.allows_process_runtime()).map(|()| "high enough".to_owned()),
     ));
-    let left = orphans(&leftovers(engine.as_ref().ok()).await?).len();
+    let left = filter_orphaned(&find_leftovers(engine.as_ref().ok()).await?).len();
     let fix = (left > 0).then(|| "replab clean".to_owned());
     checks.push(DoctorCheck { what: "leftovers", ok: left == 0, found: format!("{left} from earlier labs"), fix });
     if common.json {
         print_json(&checks)?;
     } else {
-        print(&checks.iter().map(DoctorCheck::row).collect::<String>())?;
+        print(&checks.iter().map(DoctorCheck::format_row).collect::<String>())?;
     }
     let usable = |what: &str| checks.iter().any(|c| c.what == what && c.ok);
     let has_runtime = (required.allows_docker() && usable("docker engine") && usable("image") && usable("ports"))
-        || (required.allows_process() && usable("programs"));
+        || (required.allows_process_runtime() && usable("programs"));
     Ok(if has_runtime && usable("cache") && usable("state") { exit::OK } else { exit::ENGINE })
 }
 
 /// Looks for the image, and tests containers started from it.
-async fn image_checks(required: &Requirements<'_>, engine: &Engine, probes: &TaskTracker) -> Vec<DoctorCheck> {
+async fn run_image_checks(required: &Requirements<'_>, engine: &Engine, probes: &TaskTracker) -> Vec<DoctorCheck> {
     let image = match required.local_image(engine).await {
         Ok(Some(image)) => image,
         Ok(None) => {
-            let choice = required.image();
-            let build = docker::build_command(&choice).map_or(String::new(), |command| format!(", or {command}"));
+            let choice = required.image_choice();
+            let build =
+                docker::build_command_if_possible(&choice).map_or(String::new(), |command| format!(", or {command}"));
             let name = choice.explicit.unwrap_or_else(|| format!("postgres:{}", choice.major));
             let fix = Some(format!("docker pull {name}{build}"));
             return vec![DoctorCheck::failed("image", format!("none for PostgreSQL {}", choice.major), fix)];
@@ -111,15 +117,15 @@ async fn image_checks(required: &Requirements<'_>, engine: &Engine, probes: &Tas
     };
     // In parallel: engines are slow to start a container.
     let (freezer, reach) = tokio::join!(
-        freezer_check(engine, &image, probes),
-        connectivity_checks(required.common, engine, &image, probes)
+        check_container_freezing(engine, &image, probes),
+        run_connectivity_checks(required.common, engine, &image, probes)
     );
     let found = DoctorCheck::passed("image", format!("{} (PostgreSQL {})", image.name, image.major));
     [found, freezer].into_iter().chain(reach).collect()
 }
 
 /// Checks whether a container and this host can reach each other and, if not, whether sidecar relays work.
-async fn connectivity_checks(
+async fn run_connectivity_checks(
     common: &GlobalOptions,
     engine: &Engine,
     image: &Image,
@@ -128,12 +134,12 @@ async fn connectivity_checks(
     let runtime = docker_runtime(common, owner::new_lab_id(), engine.clone(), image.clone());
     let untried = runtime.forced_sidecar_reason();
     let examined = probes.spawn(async move {
-        let found = runtime.probe_connectivity().await;
+        let found = runtime.probe_ports_and_host_route().await;
         let enough = matches!(&found, Ok((Ok(()), Ok(()))));
-        let sidecar = if enough { None } else { Some(runtime.try_sidecar().await) };
+        let sidecar = if enough { None } else { Some(runtime.start_sidecar_and_wait().await) };
         (found, sidecar, runtime.destroy_all().await)
     });
-    let (tried, sidecar, cleanup) = examined.await.unwrap_or_else(|_| (Err(check_aborted()), None, Ok(())));
+    let (tried, sidecar, cleanup) = examined.await.unwrap_or_else(|_| (Err(aborted_check_error()), None, Ok(())));
     let check_route = |what, found: Result<(), RuntimeError>, direct: &str, via_sidecar: String| match (found, &sidecar)
     {
         (Err(_), Some(Ok(()))) => DoctorCheck::passed(what, via_sidecar),
@@ -155,11 +161,11 @@ async fn connectivity_checks(
     checks
 }
 
-async fn freezer_check(engine: &Engine, image: &Image, probes: &TaskTracker) -> DoctorCheck {
+async fn check_container_freezing(engine: &Engine, image: &Image, probes: &TaskTracker) -> DoctorCheck {
     let (what, fix) = (docker::FREEZER_CHECK, "play lessons that freeze nodes with --runtime process");
-    match no_freezer(engine, image, probes).await {
+    match why_freezing_unsupported(engine, image, probes).await {
         Ok(None) => DoctorCheck::passed(what, "containers can be frozen"),
-        Ok(Some(why)) => DoctorCheck::failed(what, docker::cannot_freeze(&why), Some(fix.to_owned())),
+        Ok(Some(why)) => DoctorCheck::failed(what, docker::cannot_freeze_message(&why), Some(fix.to_owned())),
         Err(e) => DoctorCheck::failed(what, e.to_string(), e.hint),
     }
 }
@@ -167,7 +173,7 @@ async fn freezer_check(engine: &Engine, image: &Image, probes: &TaskTracker) -> 
 fn terminal_check() -> DoctorCheck {
     let size = crossterm::terminal::size().map_or_else(|_| "no size".to_owned(), |(w, h)| format!("{w}x{h}"));
     let term = std::env::var("TERM").unwrap_or_else(|_| "not set".to_owned());
-    DoctorCheck::passed("terminal", format!("TERM {}, {size}", safe_text(&term)))
+    DoctorCheck::passed("terminal", format!("TERM {}, {size}", escape_control_chars(&term)))
 }
 
 const NO_RUNTIME: &str = "no servers can run here yet; recordings need none";
@@ -184,17 +190,17 @@ pub struct RuntimePreview {
 }
 
 /// Returns the runtime preview, and what `replab clean` would remove.
-pub async fn survey(common: &GlobalOptions) -> Result<(RuntimePreview, Vec<Leftover>)> {
+pub async fn survey_runtime_and_leftovers(common: &GlobalOptions) -> Result<(RuntimePreview, Vec<Leftover>)> {
     let engine = Engine::connect().await;
-    let (found, preview) = tokio::join!(leftovers(engine.as_ref().ok()), preview(common, &engine));
-    let left = orphans(&found?).into_iter().cloned().collect();
+    let (found, preview) = tokio::join!(find_leftovers(engine.as_ref().ok()), preview_runtime(common, &engine));
+    let left = filter_orphaned(&found?).into_iter().cloned().collect();
     Ok((preview?, left))
 }
 
-async fn preview(common: &GlobalOptions, engine: &Result<Engine, RuntimeError>) -> Result<RuntimePreview> {
-    let required = Requirements::of(common, RuntimeNeeds::default())?;
+async fn preview_runtime(common: &GlobalOptions, engine: &Result<Engine, RuntimeError>) -> Result<RuntimePreview> {
+    let required = Requirements::from_options(common, RuntimeNeeds::default())?;
     if !required.allows_docker() {
-        return process_preview(&required, None);
+        return preview_process_runtime(&required, None);
     }
     let found = match engine {
         Ok(engine) => required.local_image(engine).await,
@@ -203,36 +209,38 @@ async fn preview(common: &GlobalOptions, engine: &Result<Engine, RuntimeError>) 
     let usable = |machine| RuntimePreview { machine, problems: Vec::new(), usable: true };
     Ok(match found {
         Ok(Some(image)) => usable(format!("docker, {}", image.name)),
-        Ok(None) => match required.allows_process().then(|| process_preview(&required, None)).transpose()? {
-            Some(preview) if preview.usable => preview,
-            _ => usable(describe_missing_image(&required)),
-        },
-        Err(why) if required.allows_process() => process_preview(&required, Some(why))?,
+        Ok(None) => {
+            match required.allows_process_runtime().then(|| preview_process_runtime(&required, None)).transpose()? {
+                Some(preview) if preview.usable => preview,
+                _ => usable(describe_missing_image(&required)),
+            }
+        }
+        Err(why) if required.allows_process_runtime() => preview_process_runtime(&required, Some(why))?,
         Err(why) => RuntimePreview { machine: NO_RUNTIME.to_owned(), problems: vec![why], usable: false },
     })
 }
 
 /// For an engine without an image, when nothing else works.
 fn describe_missing_image(required: &Requirements<'_>) -> String {
-    let choice = required.image();
+    let choice = required.image_choice();
     let image = choice.explicit.unwrap_or_else(|| format!("an image of PostgreSQL {}", choice.major));
     format!("docker (fetches {image} first)")
 }
 
 /// The preview for local binaries. `wrong` is Docker's error, if that was tried first.
-fn process_preview(required: &Requirements<'_>, problems: Option<RuntimeError>) -> Result<RuntimePreview> {
-    let (machine, more) = match find_local_programs(required, &paths::dirs()?) {
+fn preview_process_runtime(required: &Requirements<'_>, docker_error: Option<RuntimeError>) -> Result<RuntimePreview> {
+    let (machine, more) = match find_local_programs(required, &paths::xdg_base_dirs()?) {
         Ok(LocalPrograms::Installed(found)) => (format!("processes, {}", found.dir().display()), None),
         Ok(LocalPrograms::Fetchable(client)) => (format!("processes ({} fetches PostgreSQL first)", client.name), None),
         Err(why) => (NO_RUNTIME.to_owned(), Some(why)),
     };
     let usable = more.is_none();
-    Ok(RuntimePreview { machine, problems: problems.into_iter().chain(more).collect(), usable })
+    Ok(RuntimePreview { machine, problems: docker_error.into_iter().chain(more).collect(), usable })
 }
 
 pub async fn build_image(common: &GlobalOptions) -> Result<u8> {
     let engine = Engine::connect().await?;
-    let choice = Requirements::of(common, RuntimeNeeds::default())?.image();
+    let choice = Requirements::from_options(common, RuntimeNeeds::default())?.image_choice();
     let image = docker::build(&engine, &choice, &progress_printer(common)).await.map_err(|e| match e.hint {
         Some(ref hint) => eyre!("{e}\n  {hint}"),
         None => eyre!("{e}"),
@@ -269,7 +277,10 @@ mod tests {
     async fn refused(runtime: RuntimeChoice) -> String {
         // That version doesn't exist, so the result is the same on every machine.
         let common = GlobalOptions { runtime, postgres: Some(98), ..GlobalOptions::default() };
-        let found = preview(&common, &Engine::at(std::path::Path::new("/nowhere/docker.sock")).await).await.unwrap();
+        let found =
+            preview_runtime(&common, &Engine::connect_to_socket(std::path::Path::new("/nowhere/docker.sock")).await)
+                .await
+                .unwrap();
         assert!(!found.usable && found.machine == NO_RUNTIME, "{runtime:?}: {found:?}");
         found.problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
     }
@@ -290,7 +301,7 @@ mod tests {
     #[test]
     fn missing_image_is_shown_as_pending() {
         let describe = |common: GlobalOptions| {
-            describe_missing_image(&Requirements::of(&common, RuntimeNeeds::default()).unwrap())
+            describe_missing_image(&Requirements::from_options(&common, RuntimeNeeds::default()).unwrap())
         };
         let open = GlobalOptions { postgres: Some(17), ..GlobalOptions::default() };
         assert_eq!(describe(open), "docker (fetches an image of PostgreSQL 17 first)");

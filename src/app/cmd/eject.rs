@@ -13,7 +13,7 @@ use crate::cli::{GlobalOptions, UsageError, exit};
 use crate::model::nodes::snapshot::ClusterSnapshot;
 use crate::model::nodes::topology::Topology;
 use crate::model::replication::sync_rule::SyncRule;
-use crate::model::{Lab, POSTGRES, safe_text};
+use crate::model::{Lab, POSTGRES, escape_control_chars};
 use crate::pg::Secret;
 use crate::pg::quote::is_setting_name;
 use crate::report::eject::{EjectPlan, EjectedFile};
@@ -21,44 +21,44 @@ use crate::runtime::versions;
 
 /// Writes the files of a cluster that was never started.
 pub fn run(common: &GlobalOptions, dir: &Path, mut topology: Topology, rule: &SyncRule) -> Result<u8> {
-    let major = common.postgres.unwrap_or_else(|| POSTGRES.max(topology.min_version().unwrap_or(POSTGRES)));
-    versions::validate(major).map_err(|why| UsageError(format!("--postgres {major}: {why}")))?;
-    if let Some(least) = topology.min_version().filter(|least| major < *least) {
+    let major = common.postgres.unwrap_or_else(|| POSTGRES.max(topology.min_postgres_major().unwrap_or(POSTGRES)));
+    versions::check_major_with_warning(major).map_err(|why| UsageError(format!("--postgres {major}: {why}")))?;
+    if let Some(least) = topology.min_postgres_major().filter(|least| major < *least) {
         bail!(UsageError(format!("this cluster needs PostgreSQL {least} or newer; ask for --postgres {least}")));
     }
     topology.settings.extend(common.settings.iter().cloned());
     let first = topology.primary().cloned().filter(|_| *rule != SyncRule::Off);
-    let rules = first.map(|primary| (primary, rule.setting())).into_iter().collect();
+    let rules = first.map(|primary| (primary, rule.to_setting_value())).into_iter().collect();
     let cluster = ClusterSnapshot { topology, rules, ..ClusterSnapshot::default() };
     let image = common.image.clone().unwrap_or_else(|| format!("postgres:{major}"));
-    print(&(write_all(dir, &cluster, major, &image).map_err(UsageError)? + "\n"))?;
+    print(&(write_compose_project(dir, &cluster, major, &image).map_err(UsageError)? + "\n"))?;
     Ok(exit::OK)
 }
 
 /// Writes the files of a lab's cluster in its current state. Returns how to start it, or why it can't be written.
-pub fn write_lab(lab: &Lab, dir: &Path) -> Result<String, String> {
+pub fn eject_lab(lab: &Lab, dir: &Path) -> Result<String, String> {
     let major = versions::major_of(&lab.shared.postgres).ok_or("the servers are not up yet")?;
-    let image = lab.shared.image().map_or_else(|| format!("postgres:{major}"), str::to_owned);
+    let image = lab.shared.container_image().map_or_else(|| format!("postgres:{major}"), str::to_owned);
     // No shell has expanded `~`.
     let home = dir.strip_prefix("~").ok().zip(std::env::home_dir()).map(|(rest, home)| home.join(rest));
-    write_all(home.as_deref().unwrap_or(dir), &lab.snapshot(), major, &image)
+    write_compose_project(home.as_deref().unwrap_or(dir), &lab.snapshot(), major, &image)
 }
 
 /// Refuses a directory that isn't empty.
-fn write_all(dir: &Path, cluster: &ClusterSnapshot, major: u32, image: &str) -> Result<String, String> {
+fn write_compose_project(dir: &Path, cluster: &ClusterSnapshot, major: u32, image: &str) -> Result<String, String> {
     let name = dir.display();
     if std::fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(format!("{name} is not empty: choose a new directory"));
     }
-    check_names(cluster, image)?;
+    check_names_need_no_quoting(cluster, image)?;
     let secret = || Secret::random().map_err(|e| format!("can't generate passwords: {e}"));
     let (superuser, replication) = (secret()?, secret()?);
-    let project = project_name(dir);
+    let project = unique_compose_project_name(dir);
     let plan =
         EjectPlan { cluster, project: &project, major, passwords: [superuser.reveal(), replication.reveal()], image };
     std::fs::create_dir_all(dir).map_err(|e| format!("can't create {name}: {e}"))?;
     for file in plan.files() {
-        write(dir, &file).map_err(|e| format!("can't write {}: {e}", dir.join(&file.path).display()))?;
+        write_ejected_file(dir, &file).map_err(|e| format!("can't write {}: {e}", dir.join(&file.path).display()))?;
     }
     Ok(format!(
         "Wrote {name}. Read {name}/README.md, or start it: cd {name} && docker compose up -d (older: docker-compose up -d)"
@@ -66,26 +66,26 @@ fn write_all(dir: &Path, cluster: &ClusterSnapshot, major: u32, image: &str) -> 
 }
 
 /// Image and setting names go into the files unquoted, and a recording is untrusted input.
-fn check_names(cluster: &ClusterSnapshot, image: &str) -> Result<(), String> {
+fn check_names_need_no_quoting(cluster: &ClusterSnapshot, image: &str) -> Result<(), String> {
     if !image.chars().all(|c| c.is_ascii_alphanumeric() || "._/:@-".contains(c)) {
-        return Err(format!("{} is not a valid image name", safe_text(image)));
+        return Err(format!("{} is not a valid image name", escape_control_chars(image)));
     }
     let names = cluster.topology.settings.keys().chain(cluster.node_settings.values().flat_map(BTreeMap::keys));
     match names.into_iter().find(|name| !is_setting_name(name)) {
-        Some(name) => Err(format!("{} is not a valid setting name", safe_text(name))),
+        Some(name) => Err(format!("{} is not a valid setting name", escape_control_chars(name))),
         None => Ok(()),
     }
 }
 
 /// The Compose project name. A random suffix makes it unique, since another cluster's directory may have the same name.
-fn project_name(dir: &Path) -> String {
+fn unique_compose_project_name(dir: &Path) -> String {
     let name = dir.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
     let word: String = name.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '-').collect();
     format!("replab-{word}-{:04x}", fastrand::u16(..))
 }
 
 /// Sets the mode at creation and regardless of the umask: PostgreSQL in its container must read the mounted files.
-fn write(dir: &Path, file: &EjectedFile) -> std::io::Result<()> {
+fn write_ejected_file(dir: &Path, file: &EjectedFile) -> std::io::Result<()> {
     let mut options = std::fs::OpenOptions::new();
     let mut to = options.write(true).create_new(true).mode(file.mode).open(dir.join(&file.path))?;
     to.set_permissions(Permissions::from_mode(file.mode))?;

@@ -11,13 +11,13 @@ use crate::app::examiner::{self, ExamAbort, ExamOptions, LabHandle};
 use crate::app::headless::RunMode;
 use crate::app::print::{print, print_message};
 use crate::app::signals::ShutdownSignal;
-use crate::app::{LabSpec, Purpose, on_terminal, open_one, reports, resolve_topology};
+use crate::app::{LabSpec, Purpose, is_interactive_terminal, open_and_run_lab, reports, resolve_topology};
 use crate::cli::{ExamArgs, GlobalOptions, UsageError, exit};
-use crate::exam::{ExamReport, TrialReport, plan};
+use crate::exam::{ExamReport, TrialReport, plan_trials_with_pauses};
 use crate::model::nodes::topology::Topology;
 use crate::model::work::exam::{Grade, Trial};
 use crate::report::ReportFormat;
-use crate::report::exam::{HEAD, cells, summary, text};
+use crate::report::exam::{HEAD, render_exam_report, summary, trial_row_cells};
 use crate::scenario::regular_file;
 
 /// The column at which the table's explanations wrap.
@@ -35,7 +35,7 @@ pub struct Exam {
 
 impl Exam {
     /// Starts the trials. The lab closes when they finish, or on a signal.
-    pub fn start(self, cluster: LabHandle, signal: ShutdownSignal) -> ShutdownSignal {
+    pub fn spawn_trials(self, cluster: LabHandle, signal: ShutdownSignal) -> ShutdownSignal {
         let Self { options, report, print_results } = self;
         let trials = AbortOnDropHandle::new(tokio::spawn(async move {
             let on_result = |trial| {
@@ -45,7 +45,7 @@ impl Exam {
                     report.trials.push(trial);
                 });
             };
-            let Err(ExamAbort(code, why)) = examiner::examine(&cluster, &options, on_result).await else {
+            let Err(ExamAbort(code, why)) = examiner::run_all_trials(&cluster, &options, on_result).await else {
                 return exit::OK;
             };
             report.send_modify(|report| report.error = Some(why));
@@ -69,12 +69,13 @@ pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
         Some(masters) => Topology::with_primaries(masters.into(), 0),
         None => resolve_topology(args.topology.as_deref(), 2)?,
     };
-    let (plan, schema) = (plan(args.seed, &args.only), args.schema.as_deref().map(read_schema).transpose()?);
+    let (plan, schema) =
+        (plan_trials_with_pauses(args.seed, &args.only), args.schema.as_deref().map(read_schema).transpose()?);
     let (planned, recover_ms) = (plan.len(), args.limits.recover.as_millis() as u64);
     let program = args.argv[0].clone();
     let (report, result) =
         watch::channel(ExamReport { replab_exam: 1, program, seed: args.seed, recover_ms, ..ExamReport::default() });
-    let (headless, print_results) = (!(args.watch && on_terminal()), !common.json && !common.quiet);
+    let (headless, print_results) = (!(args.watch && is_interactive_terminal()), !common.json && !common.quiet);
     let cuts = plan.iter().any(|(trial, _)| *trial == Trial::Cut);
     let options = ExamOptions { args: args.clone(), plan, schema };
     let mut spec = LabSpec::for_program(
@@ -83,21 +84,21 @@ pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
     );
     spec.needs.links |= cuts;
     let quiet = !(args.watch && print_results);
-    let (code, _) = open_one(common, spec, &RunMode { quiet, headless, ..RunMode::default() }).await?;
+    let (code, _) = open_and_run_lab(common, spec, &RunMode { quiet, headless, ..RunMode::default() }).await?;
 
     let mut report = result.borrow().clone();
     if report.trials.len() < planned {
         report
             .error
             .get_or_insert(format!("the exam was interrupted after {} of {planned} trials", report.trials.len()));
-    } else if report.count(Grade::Skipped) == planned {
+    } else if report.count_trials_with_grade(Grade::Skipped) == planned {
         report.error = Some("no trial could be run".to_owned());
     }
-    reports::write_each(&args.reports, |form| text(&report, form))?;
-    print_end(common, &report, headless)?;
+    reports::write_report_files(&args.reports, |form| render_exam_report(&report, form))?;
+    print_final_report(common, &report, headless)?;
     Ok(match code {
         exit::OK if report.error.is_some() => exit::USAGE,
-        exit::OK if report.count(Grade::Failed) > 0 => exit::FAILED,
+        exit::OK if report.count_trials_with_grade(Grade::Failed) > 0 => exit::FAILED,
         code => code,
     })
 }
@@ -112,11 +113,12 @@ fn read_schema(path: &Path) -> Result<String, UsageError> {
     Err(UsageError(format!("can't read {}: {why}", path.display())))
 }
 
-fn print_end(common: &GlobalOptions, report: &ExamReport, is_printed: bool) -> io::Result<()> {
+fn print_final_report(common: &GlobalOptions, report: &ExamReport, trials_already_printed: bool) -> io::Result<()> {
     if common.json {
-        print(&text(report, ReportFormat::Json))?;
+        print(&render_exam_report(report, ReportFormat::Json))?;
     } else {
-        let is_due = |trial: &&TrialReport| if common.quiet { trial.grade == Grade::Failed } else { !is_printed };
+        let is_due =
+            |trial: &&TrialReport| if common.quiet { trial.grade == Grade::Failed } else { !trials_already_printed };
         report.trials.iter().filter(is_due).enumerate().try_for_each(|(number, trial)| print_trial(number, trial))?;
         if !common.quiet && !report.trials.is_empty() {
             print(&format!("\n{}\n", summary(report)))?;
@@ -134,5 +136,5 @@ fn print_trial(number: usize, trial: &TrialReport) -> io::Result<()> {
     let sentences = trial.why.lines().chain(trial.advice.lines());
     let lines = sentences.flat_map(|line| crate::ui::prose::wrap(line, ratatui::style::Style::new(), WIDTH));
     let lines: String = lines.map(|line| format!("    {}\n", line.to_string().trim_end())).collect();
-    print(&(head + &row(cells(trial)) + &lines))
+    print(&(head + &row(trial_row_cells(trial)) + &lines))
 }

@@ -9,8 +9,8 @@ use ratatui::layout::Rect;
 use serde_json::json;
 
 use crate::app::cmd::replay::{self, Recording};
-use crate::app::page::{self, page};
-use crate::app::playhead::{render_frame, view_for};
+use crate::app::page::{self, render_recording_page};
+use crate::app::playhead::{export_view, render_frame};
 use crate::app::print::{print, print_message};
 use crate::cli::{ExportArgs, GlobalOptions, UsageError, exit};
 use crate::model::Stamp;
@@ -35,45 +35,45 @@ pub fn run(common: &GlobalOptions, args: &ExportArgs) -> Result<u8> {
             format!("-o names one file, and there are {count} --svg: omit it, export them one by one, or use --moving");
         bail!(UsageError(why));
     }
-    let recorded = replay::find(args.recording.as_deref())?;
+    let recorded = replay::find_recording(args.recording.as_deref())?;
     if let Some(why) = &recorded.index.damage {
         print_message(&format!("{}: {why}; exporting the part before it", recorded.name))?;
     }
     // A frame must look the same on every machine.
-    let shade = common.theme.shade(Shade::Dark);
+    let shade = common.theme.shade_or(Shade::Dark);
     let size = args.size.unwrap_or(DEFAULT_SIZE);
     let write =
         |out: Option<&Path>, suffix: &str, text: &str| write_file(common, &output_path(&recorded, out, suffix)?, text);
     if let Some(out) = &args.cast {
-        write(out.as_deref(), ".cast", &asciicast(&recorded, size, shade, args.cast_version)?)?;
+        write(out.as_deref(), ".cast", &render_asciicast(&recorded, size, shade, args.cast_version)?)?;
     }
-    let theme = view_for(Medium::Animation, size, shade).theme;
+    let theme = export_view(Medium::Animation, size, shade).theme;
     let moments = args.svg.iter().map(|at| frame_at(&recorded, *at, size, shade));
     if let (true, Some(out)) = (args.moving, &args.out) {
         write_file(common, out, &ui::animated_svg(&moments.collect::<Result<Vec<_>>>()?, &theme, SVG_FRAME_S))?;
     } else {
         for (at, picture) in args.svg.iter().zip(moments) {
-            write(args.out.as_deref(), &format!("-{}.svg", seconds(*at)), &ui::svg(&picture?, &theme))?;
+            write(args.out.as_deref(), &format!("-{}.svg", format_seconds(*at)), &ui::render_svg(&picture?, &theme))?;
         }
     }
     if let Some(out) = &args.page {
         let size = args.size.unwrap_or(page::SIZE);
-        let shades = [shade, common.theme.shade(Shade::Light)];
+        let shades = [shade, common.theme.shade_or(Shade::Light)];
         write_file(
             common,
             &output_path(&recorded, out.as_deref(), ".html")?,
-            &page(&recorded.index, &recorded.bytes, size, shades)?,
+            &render_recording_page(&recorded.index, &recorded.bytes, size, shades)?,
         )?;
     }
     if let Some(out) = &args.scenario {
-        write(out.as_deref(), ".toml", &scenario(&recorded)?)?;
+        write(out.as_deref(), ".toml", &commands_as_scenario(&recorded)?)?;
     }
     Ok(if recorded.index.damage.is_some() { exit::FAILED } else { exit::OK })
 }
 
 /// The file to write: the named one, else one next to the recording (here, if that has no path). Only a named file is overwritten.
-fn output_path(recorded: &Recording, named: Option<&Path>, suffix: &str) -> Result<PathBuf> {
-    if let Some(path) = named {
+fn output_path(recorded: &Recording, explicit_path: Option<&Path>, suffix: &str) -> Result<PathBuf> {
+    if let Some(path) = explicit_path {
         return Ok(path.to_owned());
     }
     let dir = recorded.path.as_ref().and_then(|path| path.parent()).unwrap_or_else(|| Path::new(""));
@@ -97,23 +97,23 @@ pub(in crate::app) fn write_file(common: &GlobalOptions, path: &Path, text: &str
     Ok(())
 }
 
-fn seconds(at: Stamp) -> String {
+fn format_seconds(at: Stamp) -> String {
     format!("{}s", at.0 as f64 / 1e6)
 }
 
 fn frame_at(recorded: &Recording, at: Stamp, size: (u16, u16), shade: Shade) -> Result<Buffer> {
-    let end = recorded.index.end();
+    let end = recorded.index.last_message_at();
     if at > end {
-        bail!(UsageError(format!("the recording ends at {}; {} is later", seconds(end), seconds(at))));
+        bail!(UsageError(format!("the recording ends at {}; {} is later", format_seconds(end), format_seconds(at))));
     }
     let mut player = RecordingPlayer::default();
     player.seek(&recorded.index, &recorded.bytes, at).map_err(|why| eyre!("{why}"))?;
-    Ok(render_frame(&recorded.index, &player.lab, false, view_for(Medium::Animation, size, shade)))
+    Ok(render_frame(&recorded.index, &player.lab, false, export_view(Medium::Animation, size, shade)))
 }
 
 /// Renders an asciicast: a header line, then lines of `[seconds, kind, data]`. The seconds are counted from the line before; in version 2 from
 /// the start.
-fn asciicast(recorded: &Recording, (width, height): (u16, u16), shade: Shade, version: u8) -> Result<String> {
+fn render_asciicast(recorded: &Recording, (width, height): (u16, u16), shade: Shade, version: u8) -> Result<String> {
     crossterm::style::force_color_output(true);
     let started = recorded.index.header.started.parse::<jiff::Timestamp>().map_or(0, jiff::Timestamp::as_second);
     let (title, term) = (page::title(&recorded.index), "xterm-256color");
@@ -123,29 +123,30 @@ fn asciicast(recorded: &Recording, (width, height): (u16, u16), shade: Shade, ve
         json!({"version": 3, "term": {"cols": width, "rows": height, "type": term}, "timestamp": started, "title": title})
     };
     let mut cast = AsciicastWriter { text: format!("{head}\n"), version, last_ms: 0 };
-    let (mut player, end) = (RecordingPlayer::default(), recorded.index.end());
+    let (mut player, end) = (RecordingPlayer::default(), recorded.index.last_message_at());
     let mut before = Buffer::empty(Rect::new(0, 0, width, height));
-    cast.event(0, "o", "\x1b[?25l\x1b[0m\x1b[2J\x1b[H");
+    cast.write_event(0, "o", "\x1b[?25l\x1b[0m\x1b[2J\x1b[H");
     let mut marks = recorded.index.marks.iter().peekable();
     for ms in (0..=end.0 / 1_000).step_by(FRAME_MS as usize) {
         let at = Stamp(ms * 1_000);
         player.seek(&recorded.index, &recorded.bytes, at).map_err(|why| eyre!("{why}"))?;
         while let Some(mark) = marks.next_if(|mark| mark.at <= at) {
-            cast.event(ms, "m", &mark.text);
+            cast.write_event(ms, "m", &mark.text);
         }
-        let now = render_frame(&recorded.index, &player.lab, true, view_for(Medium::Animation, (width, height), shade));
+        let now =
+            render_frame(&recorded.index, &player.lab, true, export_view(Medium::Animation, (width, height), shade));
         let changed = before.diff(&now);
         if !changed.is_empty() {
             let mut drawn = Vec::new();
             CrosstermBackend::new(&mut drawn).draw(changed.into_iter())?;
-            cast.event(ms, "o", &String::from_utf8_lossy(&drawn));
+            cast.write_event(ms, "o", &String::from_utf8_lossy(&drawn));
         }
         before = now;
     }
-    cast.event(end.0 / 1_000, "o", "\x1b[0m\x1b[?25h\r\n");
+    cast.write_event(end.0 / 1_000, "o", "\x1b[0m\x1b[?25h\r\n");
     // Version 2 knows no exit code.
     if version > 2 {
-        cast.event(end.0 / 1_000, "x", "0");
+        cast.write_event(end.0 / 1_000, "x", "0");
     }
     Ok(cast.text)
 }
@@ -157,7 +158,7 @@ struct AsciicastWriter {
 }
 
 impl AsciicastWriter {
-    fn event(&mut self, at_ms: u64, kind: &str, data: &str) {
+    fn write_event(&mut self, at_ms: u64, kind: &str, data: &str) {
         let since = at_ms.saturating_sub(self.last_ms) as f64 / 1e3;
         if self.version > 2 {
             self.last_ms = at_ms;
@@ -167,23 +168,23 @@ impl AsciicastWriter {
 }
 
 /// The user's own commands as a scenario that passes `check`.
-fn scenario(recorded: &Recording) -> Result<String> {
+fn commands_as_scenario(recorded: &Recording) -> Result<String> {
     let refused = |why: String| UsageError(format!("{}: {why}", recorded.name));
     let header = &recorded.index.header;
-    let found = as_scenario::scenario(header, recording::messages(&recorded.bytes[..recorded.index.valid_len]))
+    let found = as_scenario::extract_scenario(header, recording::messages(&recorded.bytes[..recorded.index.valid_len]))
         .map_err(refused)?;
     let pauses = found.draft.entries.iter().map(|entry| if let DraftStep::Pause(ms) = entry { *ms } else { 0 });
-    let pause_s = pauses.sum::<u64>() / 1_000;
-    let (text, omitted) = found.draft.checked().map_err(refused)?;
+    let paused_seconds = pauses.sum::<u64>() / 1_000;
+    let (text, omitted) = found.draft.to_valid_toml_and_omissions().map_err(refused)?;
     for what in omitted {
         print_message(&format!("left out: {what}"))?;
     }
     if let Some(lesson) = found.lesson {
         print_message(&format!("the lesson {lesson} was playing too; its own commands are not in the scenario"))?;
     }
-    if pause_s > LONG_PAUSES_S {
+    if paused_seconds > LONG_PAUSES_S {
         print_message(&format!(
-            "the pauses are kept as recorded, {pause_s} s in total: shorten unneeded ones in the file"
+            "the pauses are kept as recorded, {paused_seconds} s in total: shorten unneeded ones in the file"
         ))?;
     }
     if found.truncated {

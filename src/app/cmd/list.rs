@@ -7,14 +7,14 @@ use crate::app::cmd::doctor;
 use crate::app::print::{print, print_json, print_message};
 use crate::app::{paths, progress, recorder};
 use crate::cli::{GlobalOptions, exit};
-use crate::model::basics::text::{capitalize, safe_prose};
+use crate::model::basics::text::{capitalize, escape_keeping_newlines};
 use crate::model::lab::journal::Tone;
 use crate::model::lessons::script::Script;
 use crate::recording::{Header, shipped};
 use crate::scenario::{self, Diagnostics, Scenario};
 use crate::ui::start_menu::{MenuEntry, MenuTarget, StartMenu};
 
-fn course() -> Result<Vec<Scenario>, Diagnostics> {
+fn parse_shipped_lessons() -> Result<Vec<Scenario>, Diagnostics> {
     scenario::SHIPPED.iter().map(|(name, text)| scenario::parse(name, text)).collect()
 }
 
@@ -31,7 +31,7 @@ fn title_of(header: &Header) -> String {
 /// `replab list --recordings`: lists the recordings by name, newest first. Unreadable files are reported.
 pub fn list_recordings(common: &GlobalOptions) -> Result<u8> {
     let mut all = Vec::new();
-    for path in recorder::recordings(&paths::recordings()?) {
+    for path in recorder::list_recordings_newest_first(&paths::recordings_dir()?) {
         match recorder::read_file_header(&path) {
             Ok(header) => {
                 let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
@@ -56,20 +56,20 @@ pub fn list_recordings(common: &GlobalOptions) -> Result<u8> {
         let rows = all.iter().map(|(name, title, started, runtime)| {
             format!("{name:<9} {:<20} {runtime:<8} {title}\n", started.as_deref().unwrap_or("built in"))
         });
-        print(&safe_prose(&(rows.collect::<String>() + "`replab replay NAME` shows one of them\n")))?;
+        print(&escape_keeping_newlines(&(rows.collect::<String>() + "`replab replay NAME` shows one of them\n")))?;
     }
     Ok(exit::OK)
 }
 
 /// `replab list`: the lessons, and which of them were completed.
 pub fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result<u8> {
-    let lessons = course()?;
-    let (saved, warning) = progress::saved();
+    let lessons = parse_shipped_lessons()?;
+    let (saved, warning) = progress::saved_progress_and_warning();
     if let Some(warning) = warning {
         print_message(&warning)?;
     }
     let done = |l: &Scenario| saved.lessons.get(&l.script.name);
-    let is_recorded = |l: &Scenario| shipped::named(&l.script.name).is_some();
+    let is_recorded = |l: &Scenario| shipped::find_shipped_recording(&l.script.name).is_some();
     if common.json {
         let row = |l: &Scenario| {
             json!({
@@ -97,49 +97,49 @@ pub fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result<u8> {
     Ok(exit::OK)
 }
 
-fn entry(opens: MenuTarget, group: &str, title: String, line: String) -> MenuEntry {
-    MenuEntry { target: opens, group: group.to_owned(), number: None, title, line, minutes: None, done: false }
+fn menu_entry(target: MenuTarget, group: &str, title: String, line: String) -> MenuEntry {
+    MenuEntry { target, group: group.to_owned(), number: None, title, line, minutes: None, done: false }
 }
 
-fn own_recordings() -> impl Iterator<Item = MenuEntry> {
-    let files = paths::recordings().map(|dir| recorder::recordings(&dir)).unwrap_or_default();
+fn user_recording_entries() -> impl Iterator<Item = MenuEntry> {
+    let files = paths::recordings_dir().map(|dir| recorder::list_recordings_newest_first(&dir)).unwrap_or_default();
     files.into_iter().filter_map(|path| {
         let header = recorder::read_file_header(&path).ok()?;
         let line =
             format!("Recorded {}, {}; nothing runs.", header.started.get(..16)?.replace('T', " "), header.runtime);
-        Some(entry(MenuTarget::Recording(path.display().to_string()), "Recordings", title_of(&header), line))
+        Some(menu_entry(MenuTarget::Recording(path.display().to_string()), "Recordings", title_of(&header), line))
     })
 }
 
-fn shipped_recordings() -> impl Iterator<Item = MenuEntry> {
+fn shipped_recording_entries() -> impl Iterator<Item = MenuEntry> {
     recorded_lessons().map(|(name, script)| {
         let group = "Shipped recordings: nothing needs to be installed";
         let (opens, line) = (MenuTarget::Recording(name.to_owned()), format!("{} Nothing runs.", script.summary));
-        MenuEntry { number: name[..2].parse().ok(), ..entry(opens, group, script.title, line) }
+        MenuEntry { number: name[..2].parse().ok(), ..menu_entry(opens, group, script.title, line) }
     })
 }
 
 /// A menu of the shipped recordings, for a machine that has no others.
 pub fn recordings_menu() -> StartMenu {
     let machine = "no recordings yet; these are built in".to_owned();
-    StartMenu { entries: shipped_recordings().collect(), machine, ..StartMenu::default() }
+    StartMenu { entries: shipped_recording_entries().collect(), machine, ..StartMenu::default() }
 }
 
 /// The start menu: sandbox, course, leftovers and recordings, which come first if no lab can run. `news`: the result of the previous selection.
-pub async fn menu(common: &GlobalOptions, notices: Vec<(Tone, String)>) -> Result<StartMenu> {
-    let (forecast, leftovers) = doctor::survey(common).await?;
+pub async fn build_start_menu(common: &GlobalOptions, notices: Vec<(Tone, String)>) -> Result<StartMenu> {
+    let (forecast, leftovers) = doctor::survey_runtime_and_leftovers(common).await?;
     let group = if forecast.usable { "" } else { "With Docker or PostgreSQL" };
     let line = "A primary and two standbys, to watch, change and break as you like.";
-    let mut entries = vec![entry(MenuTarget::Sandbox, group, "Sandbox".to_owned(), line.to_owned())];
-    let (saved, warning) = progress::saved();
-    for Scenario { script, level, minutes, .. } in course()? {
+    let mut entries = vec![menu_entry(MenuTarget::Sandbox, group, "Sandbox".to_owned(), line.to_owned())];
+    let (saved, warning) = progress::saved_progress_and_warning();
+    for Scenario { script, level, minutes, .. } in parse_shipped_lessons()? {
         let (number, done) = (script.name[..2].parse().ok(), saved.lessons.contains_key(&script.name));
-        let lesson = entry(MenuTarget::Lesson(script.name), &capitalize(&level), script.title, script.summary);
+        let lesson = menu_entry(MenuTarget::Lesson(script.name), &capitalize(&level), script.title, script.summary);
         entries.push(MenuEntry { number, minutes, done, ..lesson });
     }
-    let recordings = own_recordings().chain(shipped_recordings());
+    let recordings = user_recording_entries().chain(shipped_recording_entries());
     if forecast.usable {
-        entries.splice(..0, next_lesson(&entries));
+        entries.splice(..0, first_unplayed_lesson(&entries));
         entries.extend(recordings);
     } else {
         entries.splice(..0, recordings);
@@ -147,7 +147,7 @@ pub async fn menu(common: &GlobalOptions, notices: Vec<(Tone, String)>) -> Resul
     if !leftovers.is_empty() {
         let title = format!("Remove leftovers of earlier labs ({})", leftovers.len());
         let names: Vec<&str> = leftovers.iter().map(|l| l.name.as_str()).take(3).collect();
-        entries.push(entry(MenuTarget::Leftovers, "Leftovers", title, names.join(", ")));
+        entries.push(menu_entry(MenuTarget::Leftovers, "Leftovers", title, names.join(", ")));
     }
     let problems = forecast.problems.into_iter().map(|why| format!("{why}; replab doctor says more"));
     let notes =
@@ -156,7 +156,7 @@ pub async fn menu(common: &GlobalOptions, notices: Vec<(Tone, String)>) -> Resul
 }
 
 /// The first lesson that was not played yet, as the first entry.
-fn next_lesson(entries: &[MenuEntry]) -> Option<MenuEntry> {
+fn first_unplayed_lesson(entries: &[MenuEntry]) -> Option<MenuEntry> {
     let next = entries.iter().find(|entry| matches!(entry.target, MenuTarget::Lesson(_)) && !entry.done)?;
     let title = format!("Lesson {}: {}", next.number.unwrap_or_default(), next.title);
     Some(MenuEntry { group: String::new(), number: None, title, ..next.clone() })

@@ -16,7 +16,7 @@ pub fn print_completions(shell: clap_complete::Shell) -> Result<u8> {
     Ok(exit::OK)
 }
 
-pub fn print_page() -> Result<u8> {
+pub fn print_man_page() -> Result<u8> {
     let definition = Cli::command();
     let mut page = Vec::new();
     let man = Man::new(definition.clone());

@@ -13,7 +13,7 @@ use crate::app::terminal::screen::Screen;
 use crate::app::terminal::suspend;
 use crate::cli::{GlobalOptions, exit};
 use crate::keys::{Key, KeyInput};
-use crate::model::safe_text;
+use crate::model::escape_control_chars;
 use crate::ui;
 use crate::ui::notes::Notes;
 
@@ -21,7 +21,7 @@ use crate::ui::notes::Notes;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Maps an input to a request: a key or text for the lab's screen, or a lesson navigation command.
-fn request_for(input: KeyInput, notes: Option<&Notes>) -> Option<RequestBody> {
+fn request_for_key(input: KeyInput, notes: Option<&Notes>) -> Option<RequestBody> {
     let key = match input {
         KeyInput::Key(key) => key,
         KeyInput::Paste(text) | KeyInput::Burst(text) => return Some(RequestBody::Paste(text)),
@@ -47,19 +47,25 @@ fn request_for(input: KeyInput, notes: Option<&Notes>) -> Option<RequestBody> {
 }
 
 /// Shows the notes until the user quits (false), or until the lab that the user named ends (true). Without such a name it waits for the next lab.
-async fn on_screen(common: &GlobalOptions, lab: Option<&str>, ended: &mut ShutdownSignal) -> Result<bool> {
+async fn show_notes_until_quit_or_end(
+    common: &GlobalOptions,
+    lab: Option<&str>,
+    ended: &mut ShutdownSignal,
+) -> Result<bool> {
     let mut connection = if lab.is_some() { Some(LabConnection::open(lab, RequestBody::Notes).await?) } else { None };
     let mut screen = Screen::enter(common)?;
     let (mut notes, mut why) = (None::<Notes>, String::new());
     let (mut clock, mut polls) = (interval(Duration::from_secs(1)), interval(POLL_INTERVAL));
     loop {
         screen.draw(|frame, view| match &connection {
-            Some(connection) => ui::notes::render(frame, &connection.lab, notes.as_ref(), connection.age(), view),
+            Some(connection) => {
+                ui::notes::render(frame, &connection.lab, notes.as_ref(), connection.lab_age_us(), view);
+            }
             None => ui::notes::render_waiting(frame, &why, view),
         })?;
         let is_connected = connection.is_some();
         tokio::select! {
-            received = async { connection.as_mut()?.notes().await }, if is_connected => match received {
+            received = async { connection.as_mut()?.next_presenter_notes().await }, if is_connected => match received {
                 Some(now) => notes = now,
                 None if lab.is_some() => return Ok(true),
                 None => (connection, notes) = (None, None),
@@ -69,13 +75,13 @@ async fn on_screen(common: &GlobalOptions, lab: Option<&str>, ended: &mut Shutdo
                 Err(error) => why = error.to_string(),
             },
             _ = clock.tick() => {}
-            input = screen.input(ended) => match input? {
+            input = screen.next_input_or_shutdown(ended) => match input? {
                 KeyInput::Key(Key::Ctrl('c')) => return Ok(false),
-                KeyInput::Key(Key::Ctrl('z')) => drop(suspend::stop_job()?),
+                KeyInput::Key(Key::Ctrl('z')) => drop(suspend::suspend_process_group()?),
                 KeyInput::Key(Key::Char('q') | Key::Esc) if notes.as_ref().is_none_or(|notes| notes.shows.is_none()) => return Ok(false),
                 input => {
-                    if let (Some(connection), Some(request), false) = (&connection, request_for(input, notes.as_ref()), common.read_only) {
-                        socket_client::send_control(&connection.lab, request).await;
+                    if let (Some(connection), Some(request), false) = (&connection, request_for_key(input, notes.as_ref()), common.read_only) {
+                        socket_client::send_request_ignoring_reply(&connection.lab, request).await;
                     }
                 }
             },
@@ -84,24 +90,24 @@ async fn on_screen(common: &GlobalOptions, lab: Option<&str>, ended: &mut Shutdo
 }
 
 /// `replab notes`: follows the current lesson. On a screen it continues with the next lab; in plain output it exits with its lab.
-pub async fn notes(common: &GlobalOptions, lab: Option<&str>) -> Result<u8> {
-    let mut ended = signals::shutdown();
-    let ended_lab = if !common.json && crate::app::on_terminal() {
-        on_screen(common, lab, &mut ended).await?.then(|| lab.unwrap_or_default().to_owned())
+pub async fn run_notes_command(common: &GlobalOptions, lab: Option<&str>) -> Result<u8> {
+    let mut ended = signals::install_shutdown_handlers();
+    let ended_lab = if !common.json && crate::app::is_interactive_terminal() {
+        show_notes_until_quit_or_end(common, lab, &mut ended).await?.then(|| lab.unwrap_or_default().to_owned())
     } else {
         let mut connection = LabConnection::open(lab, RequestBody::Notes).await?;
-        signals::until_shutdown(follow(common, &mut connection), &mut ended).await?;
+        signals::run_until_shutdown(print_notes_until_lab_ends(common, &mut connection), &mut ended).await?;
         Some(connection.lab)
     };
     if let Some(lab) = ended_lab.filter(|_| !common.json && !common.quiet) {
-        print(&format!("lab {} has ended\n", safe_text(&lab)))?;
+        print(&format!("lab {} has ended\n", escape_control_chars(&lab)))?;
     }
     Ok(exit::OK)
 }
 
-async fn follow(common: &GlobalOptions, connection: &mut LabConnection) -> Result<()> {
+async fn print_notes_until_lab_ends(common: &GlobalOptions, connection: &mut LabConnection) -> Result<()> {
     let mut title = None;
-    while let Some(notes) = connection.notes().await {
+    while let Some(notes) = connection.next_presenter_notes().await {
         if common.json {
             print_or_exit(&socket::json_line(&notes))?;
             continue;
@@ -111,10 +117,10 @@ async fn follow(common: &GlobalOptions, connection: &mut LabConnection) -> Resul
             continue;
         };
         if title.as_ref() != Some(&notes.title) {
-            print_or_exit(&format!("{}\n", safe_text(&notes.title)))?;
+            print_or_exit(&format!("{}\n", escape_control_chars(&notes.title)))?;
             title = Some(notes.title.clone());
         }
-        print_or_exit(&notes.lines(connection.age()))?;
+        print_or_exit(&notes.to_plain_text(connection.lab_age_us()))?;
     }
     Ok(())
 }

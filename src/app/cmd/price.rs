@@ -3,11 +3,11 @@
 use color_eyre::eyre::Result;
 
 use crate::app::headless::RunMode;
-use crate::app::{LabSpec, open};
+use crate::app::{LabSpec, open_lab_then_start_screen};
 use crate::cli::GlobalOptions;
 use crate::model::nodes::topology::Topology;
 
-fn script(group: &str) -> String {
+fn rule_comparison_scenario(group: &str) -> String {
     format!(
         r#"
 title = "What each rule costs"
@@ -24,12 +24,12 @@ do = "compare rules{group}"
 
 /// Measures on a cluster of this topology.
 pub async fn run(common: &GlobalOptions, topology: Topology) -> Result<u8> {
-    common.require_writable("price changes its lab")?;
+    common.refuse_if_read_only("price changes its lab")?;
     // With several groups, measure the first.
     let group = topology.groups().into_iter().flatten().next().map_or(String::new(), |group| format!(" in {group}"));
-    let mut spec = LabSpec::generated("price", &script(&group))?;
-    spec.needs.min_version = topology.min_version();
+    let mut spec = LabSpec::from_generated_scenario("price", &rule_comparison_scenario(&group))?;
+    spec.needs.min_version = topology.min_postgres_major();
     spec.needs.links = true;
     spec.topology = topology;
-    open(common, spec, &RunMode { table: true, ..RunMode::from_args(common, true) }).await
+    open_lab_then_start_screen(common, spec, &RunMode { table: true, ..RunMode::from_args(common, true) }).await
 }

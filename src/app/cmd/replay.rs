@@ -34,36 +34,36 @@ pub async fn run(common: &GlobalOptions, mut recording: Option<String>, mode: &R
     if common.record.is_some() {
         bail!(UsageError("--record is for running labs; to keep a recording, copy its file".to_owned()));
     }
-    let mut ended = signals::shutdown();
+    let mut ended = signals::install_shutdown_handlers();
     if recording.is_none() && !mode.headless && recent_recordings()?.is_empty() {
-        let chosen = terminal::choose(common, list::recordings_menu(), &mut ended).await?;
+        let chosen = terminal::choose_from_start_menu(common, list::recordings_menu(), &mut ended).await?;
         let Some(MenuTarget::Recording(name)) = chosen else { return Ok(exit::OK) };
         recording = Some(name);
     }
-    let Recording { name, bytes, index, end, .. } = find(recording.as_deref())?;
+    let Recording { name, bytes, index, end, .. } = find_recording(recording.as_deref())?;
     if let Some(why) = &index.damage {
-        let until = index.end().clock();
+        let until = index.last_message_at().format_elapsed();
         print::print_message(&format!("{name}: {why}; showing the part up to {until}"))?;
     }
-    reports::write(&mode.reports, &Report::from_lab(&end), &end, || Some(bytes.clone()))?;
+    reports::write_lab_reports(&mode.reports, &Report::from_lab(&end), &end, || Some(bytes.clone()))?;
     if mode.headless {
-        return print_lines(&bytes, &index, mode);
+        return replay_as_text(&bytes, &index, mode);
     }
-    terminal::replay(common, &bytes, &index, &mut ended).await?;
+    terminal::show_recording(common, &bytes, &index, &mut ended).await?;
     Ok(exit::OK)
 }
 
 /// Finds a recording: by path, by lab id, or a shipped one by its lesson's number or name. By default the last one, or the first shipped one.
-pub fn find(named: Option<&str>) -> Result<Recording> {
-    let Some(name) = named else { return newest() };
+pub fn find_recording(path_or_name: Option<&str>) -> Result<Recording> {
+    let Some(name) = path_or_name else { return newest_readable_recording() };
     let path = Path::new(name);
     if !path.is_file()
-        && let Some((lesson, bytes)) = shipped::named(name)
+        && let Some((lesson, bytes)) = shipped::find_shipped_recording(name)
     {
-        return open(lesson, None, bytes.to_vec());
+        return load_recording(lesson, None, bytes.to_vec());
     }
     if owner::is_lab_id(name) && !path.exists() {
-        let recent = paths::recordings()?.join(name).with_extension(recorder::EXTENSION);
+        let recent = paths::recordings_dir()?.join(name).with_extension(recorder::EXTENSION);
         if recent.exists() {
             return from_file(&recent, false);
         }
@@ -72,26 +72,26 @@ pub fn find(named: Option<&str>) -> Result<Recording> {
 }
 
 /// The last recording that can be read, else the first shipped one. Skipped files are reported.
-fn newest() -> Result<Recording> {
+fn newest_readable_recording() -> Result<Recording> {
     for path in recent_recordings()? {
         match from_file(&path, false) {
             Ok(recording) => return Ok(recording),
             Err(why) => print::print_message(&format!("skipped {why}"))?,
         }
     }
-    let ((lesson, bytes), numbers) = (SHIPPED[0], shipped_numbers());
+    let ((lesson, bytes), numbers) = (SHIPPED[0], shipped_lesson_numbers());
     print::print_message(&format!(
         "no recordings yet: showing the built-in recording of {lesson} (choose from {numbers}: replab replay NUMBER)"
     ))?;
-    open(lesson, None, bytes.to_vec())
+    load_recording(lesson, None, bytes.to_vec())
 }
 
-fn shipped_numbers() -> String {
+fn shipped_lesson_numbers() -> String {
     SHIPPED.iter().map(|(lesson, _)| &lesson[..2]).collect::<Vec<_>>().join(", ")
 }
 
 pub(in crate::app) fn from_file(path: &Path, named: bool) -> Result<Recording> {
-    let (name, numbers) = (path.display().to_string(), shipped_numbers());
+    let (name, numbers) = (path.display().to_string(), shipped_lesson_numbers());
     // The header comes first: a file that is no recording may not fit into memory.
     if let Err(why) = recorder::read_file_header(path)
         && why.is::<RecordingError>()
@@ -99,29 +99,29 @@ pub(in crate::app) fn from_file(path: &Path, named: bool) -> Result<Recording> {
         bail!(UsageError(format!("{name}: {why}")));
     }
     let unreadable = |why| UsageError(format!("can't read {name}: {why}; the built-in recordings are {numbers}"));
-    open(&name, named.then(|| path.to_owned()), files::read(path).map_err(unreadable)?)
+    load_recording(&name, named.then(|| path.to_owned()), files::read_regular_file(path).map_err(unreadable)?)
 }
 
-fn open(name: &str, path: Option<PathBuf>, bytes: Vec<u8>) -> Result<Recording> {
+fn load_recording(name: &str, path: Option<PathBuf>, bytes: Vec<u8>) -> Result<Recording> {
     let bytes = format_1::migrate(bytes);
     let (index, end) = RecordingIndex::load(&bytes).map_err(|error| UsageError(format!("{name}: {error}")))?;
     Ok(Recording { name: name.to_owned(), path, bytes, index, end })
 }
 
 fn recent_recordings() -> Result<Vec<PathBuf>> {
-    Ok(recorder::recordings(&paths::recordings()?))
+    Ok(recorder::list_recordings_newest_first(&paths::recordings_dir()?))
 }
 
-fn print_lines(bytes: &Vec<u8>, index: &RecordingIndex, mode: &RunMode) -> Result<u8> {
+fn replay_as_text(bytes: &Vec<u8>, index: &RecordingIndex, mode: &RunMode) -> Result<u8> {
     let mut lines = ProgressPrinter::new(mode);
     let mut player = RecordingPlayer::default();
     let failed = |why: String| eyre!("{why}");
-    while player.step(index, bytes).map_err(failed)? {
-        lines.catch_up(&player.lab.shared)?;
+    while player.step_to_next_change(index, bytes).map_err(failed)? {
+        lines.print_new_progress(&player.lab.shared)?;
     }
-    player.seek(index, bytes, index.end()).map_err(failed).wrap_err("the end")?;
-    lines.catch_up(&player.lab.shared)?;
+    player.seek(index, bytes, index.last_message_at()).map_err(failed).wrap_err("the end")?;
+    lines.print_new_progress(&player.lab.shared)?;
     let report = Report::from_lab(&player.lab);
-    lines.end(&player.lab, &report)?;
+    lines.print_final_summary(&player.lab, &report)?;
     Ok(if index.damage.is_some() || !report.is_success() { exit::FAILED } else { exit::OK })
 }

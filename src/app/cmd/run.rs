@@ -17,7 +17,7 @@ use crate::app::{setup, socket_client};
 use crate::cli::{GlobalOptions, UsageError, exit};
 use crate::drive::Endpoint;
 use crate::model::commands::Sql;
-use crate::model::{NodeName, safe_text};
+use crate::model::{NodeName, escape_control_chars};
 use crate::pg::sql;
 
 /// Seconds until libpq gives up on a host and tries the next one.
@@ -32,7 +32,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const CONFLICTING_VARIABLES: [&str; 5] = ["PGPASSWORD", "PGHOSTADDR", "PGSERVICE", "PGSSLMODE", "PGOPTIONS"];
 
 /// The libpq environment that finds the primary (https://www.postgresql.org/docs/current/libpq-envars.html), plus one variable per address.
-pub fn variables(all: &[(Endpoint, SocketAddr)], (user, database, passfile): (&str, &str, &str)) -> Vec<[String; 2]> {
+pub fn libpq_env_variables(
+    all: &[(Endpoint, SocketAddr)],
+    (user, database, passfile): (&str, &str, &str),
+) -> Vec<[String; 2]> {
     // The address that always leads to the primary comes first: it is usually the right one.
     let listed = |part: fn(&SocketAddr) -> String| {
         let nodes = all.iter().filter(|(endpoint, _)| *endpoint != Endpoint::Standby);
@@ -76,22 +79,22 @@ pub(in crate::app) fn value_of<'a>(variables: &'a [(String, String)], name: &str
 }
 
 /// Sends a request and turns an error reply into an error.
-async fn request_ok(lab: Option<&str>, words: String) -> Result<Reply> {
-    let reply = socket_client::call(lab, words).await?;
+async fn request_or_fail(lab: Option<&str>, command_text: String) -> Result<Reply> {
+    let reply = socket_client::send_command(lab, command_text).await?;
     if let Some(why) = &reply.error {
-        bail!(safe_text(why));
+        bail!(escape_control_chars(why));
     }
     Ok(reply)
 }
 
 pub(in crate::app) async fn variables_and_journal(lab: Option<&str>) -> Result<(Vec<(String, String)>, Vec<String>)> {
-    let Reply { journal, rows, .. } = request_ok(lab, "env".to_owned()).await?;
+    let Reply { journal, rows, .. } = request_or_fail(lab, "env".to_owned()).await?;
     let pair = |row: Vec<String>| <[String; 2]>::try_from(row).ok().map(|[name, value]| (name, value));
     Ok((rows.into_iter().filter_map(pair).collect(), journal))
 }
 
 /// `replab env`: prints the variables for a shell to evaluate.
-pub async fn env(common: &GlobalOptions, lab: Option<&str>) -> Result<u8> {
+pub async fn print_env_exports(common: &GlobalOptions, lab: Option<&str>) -> Result<u8> {
     let (variables, _) = match variables_and_journal(lab).await {
         // `eval` runs what is printed. Without a failure the script would continue and reach another server.
         Err(why) if !common.json => {
@@ -114,10 +117,10 @@ pub async fn env(common: &GlobalOptions, lab: Option<&str>) -> Result<u8> {
 }
 
 /// `replab run`: runs a program with these variables, then prints the lab's journal of that time.
-pub async fn run(common: &GlobalOptions, lab: Option<&str>, words: &[String]) -> Result<u8> {
+pub async fn run(common: &GlobalOptions, lab: Option<&str>, argv: &[String]) -> Result<u8> {
     let (mut variables, before) = variables_and_journal(lab).await?;
     add_password(&mut variables);
-    let code = run_program(words, &variables).await?;
+    let code = run_program(argv, &variables).await?;
     if !common.quiet {
         let meanwhile = journal_since(lab, &before, code != exit::OK).await;
         if !meanwhile.is_empty() {
@@ -128,7 +131,7 @@ pub async fn run(common: &GlobalOptions, lab: Option<&str>, words: &[String]) ->
 }
 
 /// For a lab that serves one program: runs it and resolves to its exit code, or to that of a signal received during startup.
-pub fn run_until_exit(
+pub fn run_program_until_exit(
     words: Vec<String>,
     lab: String,
     primary: NodeName,
@@ -139,8 +142,11 @@ pub fn run_until_exit(
         let (mut variables, _) = variables_and_journal(Some(&lab)).await?;
         add_password(&mut variables);
         for grant in sql::OWN_CLUSTER {
-            request_ok(Some(&lab), Sql { node: primary.clone(), session: None, text: grant.to_owned() }.to_string())
-                .await?;
+            request_or_fail(
+                Some(&lab),
+                Sql { node: primary.clone(), session: None, text: grant.to_owned() }.to_string(),
+            )
+            .await?;
         }
         Ok::<_, color_eyre::Report>(variables)
     };
@@ -175,7 +181,7 @@ pub(in crate::app) fn add_password(variables: &mut [(String, String)]) {
 }
 
 /// The lab's journal since `before`. `waits`: after a failure, give the last entries time to arrive.
-async fn journal_since(lab: Option<&str>, before: &[String], waits: bool) -> String {
+async fn journal_since(lab: Option<&str>, before: &[String], wait_for_late_entries: bool) -> String {
     let (started, mut changed) = (Instant::now(), Instant::now());
     let mut all = Vec::new();
     loop {
@@ -184,23 +190,23 @@ async fn journal_since(lab: Option<&str>, before: &[String], waits: bool) -> Str
         if now.len() != all.len() || now.last() != all.last() {
             (all, changed) = (now, Instant::now());
         }
-        if !waits || changed.elapsed() >= JOURNAL_QUIET_PERIOD || started.elapsed() >= JOURNAL_LIMIT {
+        if !wait_for_late_entries || changed.elapsed() >= JOURNAL_QUIET_PERIOD || started.elapsed() >= JOURNAL_LIMIT {
             break;
         }
         sleep(POLL_INTERVAL).await;
     }
     // The journal drops its oldest entries, so look for the last known line instead of counting.
     let known = all.iter().rposition(|line| Some(line) == before.last()).map_or(0, |last| last + 1);
-    all.iter().skip(known).map(|line| safe_text(line) + "\n").collect()
+    all.iter().skip(known).map(|line| escape_control_chars(line) + "\n").collect()
 }
 
 /// `replab psql`: on the primary, or on one node.
-pub async fn psql(lab: Option<&str>, node: Option<&str>) -> Result<u8> {
+pub async fn run_psql(lab: Option<&str>, node: Option<&str>) -> Result<u8> {
     let (mut variables, _) = variables_and_journal(lab).await?;
     if let Some(node) = node {
         let address = value_of(&variables, &node_variable(node)).map(str::to_owned);
         let Some((host, port)) = address.as_deref().and_then(|at| at.rsplit_once(':')) else {
-            bail!(UsageError(format!("the lab has no node {}", safe_text(node))));
+            bail!(UsageError(format!("the lab has no node {}", escape_control_chars(node))));
         };
         variables.retain(|(name, _)| name != "PGTARGETSESSIONATTRS");
         variables.extend([("PGHOST".to_owned(), host.to_owned()), ("PGPORT".to_owned(), port.to_owned())]);
@@ -229,14 +235,14 @@ pub(in crate::app) fn command(program: &str, args: &[String], variables: &[(Stri
 }
 
 /// Runs a program and returns its exit code, or 128 + signal as a shell does. The program handles signals itself.
-async fn run_program(words: &[String], variables: &[(String, String)]) -> Result<u8> {
-    let Some((program, args)) = words.split_first() else { return Ok(exit::USAGE) };
+async fn run_program(command_line: &[String], variables: &[(String, String)]) -> Result<u8> {
+    let Some((program, args)) = command_line.split_first() else { return Ok(exit::USAGE) };
     // From here on Ctrl-C, which both processes get, ends only the program.
-    let mut ended = signals::shutdown();
+    let mut ended = signals::install_shutdown_handlers();
     let mut child = match command(program, args, variables).spawn() {
         Ok(child) => child,
         Err(why) => {
-            print_message(&format!("can't run {}: {why}", safe_text(program)))?;
+            print_message(&format!("can't run {}: {why}", escape_control_chars(program)))?;
             return Ok(exit::USAGE);
         }
     };
@@ -254,7 +260,7 @@ async fn run_program(words: &[String], variables: &[(String, String)]) -> Result
         {
             let _ = kill_process(pid, Signal::TERM);
         }
-        ended = signals::shutdown();
+        ended = signals::install_shutdown_handlers();
     }
 }
 
@@ -267,13 +273,13 @@ mod tests {
         let at = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
         let node = |name: &str| Endpoint::Node(name.parse().unwrap());
         let all = [(Endpoint::Primary, at(1)), (Endpoint::Standby, at(2)), (node("p"), at(3)), (node("s1"), at(4))];
-        let vars = variables(&all, ("me", "lab", "/x/pass"));
+        let vars = libpq_env_variables(&all, ("me", "lab", "/x/pass"));
         let value = |name: &str| vars.iter().find(|[known, _]| known == name).map(|[_, value]| value.as_str());
         assert_eq!((value("PGHOST"), value("PGPORT")), (Some("127.0.0.1,127.0.0.1,127.0.0.1"), Some("1,3,4")));
         assert_eq!((value("REPLAB_PRIMARY"), value("REPLAB_NODE_S1")), (Some("127.0.0.1:1"), Some("127.0.0.1:4")));
         assert_eq!(value("DATABASE_URL"), Some("postgresql://me@127.0.0.1:1/lab"));
         let same = all.map(|(endpoint, _)| (endpoint, at(5)));
-        let vars = variables(&same, ("me", "lab", "/x/pass"));
+        let vars = libpq_env_variables(&same, ("me", "lab", "/x/pass"));
         assert!(vars.contains(&["PGPORT".to_owned(), "5".to_owned()]), "{vars:?}");
     }
 }

@@ -5,22 +5,27 @@ use color_eyre::eyre::{Result, WrapErr, bail};
 use crate::app::print::{print, print_json, print_message};
 use crate::app::signals;
 use crate::app::socket::{Reply, SocketAction};
-use crate::app::socket_client::request;
+use crate::app::socket_client::send_command_unless_lab_ends;
 use crate::cli::{GlobalOptions, UsageError, exit};
 use crate::keys;
-use crate::model::safe_text;
+use crate::model::escape_control_chars;
 
 /// Runs a command in a running lab and waits for it to finish.
 pub async fn run(common: &GlobalOptions, lab: Option<&str>, mut text: String) -> Result<u8> {
     if common.read_only {
         bail!(UsageError("do changes a lab, and --read-only refuses every action: omit --read-only".to_owned()));
     }
-    if let Some(dir) = keys::eject_argument(&text) {
+    if let Some(dir) = keys::parse_eject_directory(&text) {
         // The lab may run in another working directory.
         text = format!("{} {}", keys::EJECT, std::path::absolute(dir).wrap_err("invalid directory")?.display());
     }
-    text.parse::<SocketAction>().map_err(|why| UsageError(format!("{}: {why}", safe_text(&text))))?;
-    match signals::until_shutdown(request(lab, text), &mut signals::shutdown()).await? {
+    text.parse::<SocketAction>().map_err(|why| UsageError(format!("{}: {why}", escape_control_chars(&text))))?;
+    match signals::run_until_shutdown(
+        send_command_unless_lab_ends(lab, text),
+        &mut signals::install_shutdown_handlers(),
+    )
+    .await?
+    {
         Ok(reply) => print_reply(common, &reply),
         Err(lab) => {
             print_message(&format!("lab {lab} ended before the command finished"))?;
@@ -33,12 +38,14 @@ fn print_reply(common: &GlobalOptions, reply: &Reply) -> Result<u8> {
     if common.json {
         print_json(reply)?;
     } else {
-        let journal = reply.journal.iter().filter(|_| !common.quiet).map(|line| safe_text(line) + "\n");
-        let cells = |row: &Vec<String>| row.iter().map(|value| safe_text(value)).collect::<Vec<_>>().join("\t") + "\n";
+        let journal = reply.journal.iter().filter(|_| !common.quiet).map(|line| escape_control_chars(line) + "\n");
+        let cells = |row: &Vec<String>| {
+            row.iter().map(|value| escape_control_chars(value)).collect::<Vec<_>>().join("\t") + "\n"
+        };
         print(&journal.chain(reply.rows.iter().map(cells)).collect::<String>())?;
     }
     if let Some(why) = &reply.error {
-        print_message(&safe_text(why))?;
+        print_message(&escape_control_chars(why))?;
     }
     Ok(if reply.ok { exit::OK } else { exit::FAILED })
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio_util::task::AbortOnDropHandle;
 
-use super::cluster::{LabHandle, nodes, standbys_of};
+use super::cluster::{LabHandle, all_nodes, standbys_of};
 use crate::app::cmd::run::{add_password, node_variable, value_of, variables_and_journal};
 use crate::model::{Lab, LabStage, Node, NodeName};
 use crate::pg::sql::{DATABASE, LESSON_ROLE};
@@ -26,10 +26,13 @@ impl ExamAddresses {
         let (mut variables, _) =
             variables_and_journal(Some(&cluster.lab().shared.lab)).await.map_err(|why| why.to_string())?;
         cluster
-            .wait_until("its servers", |lab| lab.shared.stage == LabStage::Live && nodes(lab).all(Node::answers))
+            .wait_until("its servers", |lab| {
+                lab.shared.stage == LabStage::Live && all_nodes(lab).all(Node::is_responding)
+            })
             .await?;
         let (lab, taps) = (cluster.lab(), Arc::new(Taps::new(functions.to_vec())));
-        let routes: Vec<_> = nodes(&lab).map(|node| (node_variable(node.name.as_str()), node.name.clone())).collect();
+        let routes: Vec<_> =
+            all_nodes(&lab).map(|node| (node_variable(node.name.as_str()), node.name.clone())).collect();
         let address = |variable: &str| value_of(&variables, variable)?.parse().ok();
         taps.network.send_modify(|network| {
             network.nodes =
@@ -37,30 +40,35 @@ impl ExamAddresses {
             network.routes = routes.iter().cloned().collect();
         });
         variables.retain(|(name, _)| ["PGUSER", "PGDATABASE", "PGPASSFILE"].contains(&name.as_str()));
-        let tasks = vec![AbortOnDropHandle::new(tokio::spawn(refuse_while_down(cluster.clone(), Arc::clone(&taps))))];
+        let tasks = vec![AbortOnDropHandle::new(tokio::spawn(refuse_connects_to_down_nodes(
+            cluster.clone(),
+            Arc::clone(&taps),
+        )))];
         let mut addresses = Self { taps, variables, listening: Vec::new(), tasks };
-        addresses.route_to(&lab, lab.first().primary.as_ref().ok_or("there is no primary")?);
+        addresses.route_to_primary(&lab, lab.first_group().primary.as_ref().ok_or("there is no primary")?);
         for name in [PRIMARY, STANDBY].into_iter().chain(routes.iter().map(|(variable, _)| variable.as_str())) {
-            addresses.tap(name).map_err(|why| format!("can't open an address for the program: {why}"))?;
+            addresses.open_tap(name).map_err(|why| format!("can't open an address for the program: {why}"))?;
         }
-        addresses.publish();
+        addresses.update_env_variables();
         Ok(addresses)
     }
 
     /// All taps share one port if the machine has several loopback addresses: some drivers take a list of hosts, but not of ports.
-    fn tap(&mut self, name: &str) -> std::io::Result<()> {
+    fn open_tap(&mut self, name: &str) -> std::io::Result<()> {
         let own = (
             Ipv4Addr::new(127, 0, 1, self.listening.len() as u8 + 1),
             self.listening.first().map_or(0, |(_, at)| at.port()),
         );
-        let (at, task) =
-            self.taps.tap(name, own.into()).or_else(|_| self.taps.tap(name, (Ipv4Addr::LOCALHOST, 0).into()))?;
+        let (at, task) = self
+            .taps
+            .open_tap(name, own.into())
+            .or_else(|_| self.taps.open_tap(name, (Ipv4Addr::LOCALHOST, 0).into()))?;
         self.listening.push((name.to_owned(), at));
         self.tasks.push(task);
         Ok(())
     }
 
-    fn publish(&mut self) {
+    fn update_env_variables(&mut self) {
         let primary = self.listening[0].1;
         let hosts: Vec<String> = self.listening[2..].iter().map(|(_, at)| at.to_string()).collect();
         let more = [
@@ -75,8 +83,8 @@ impl ExamAddresses {
     }
 
     /// Routes new connections: the primary address to this node, the standby address to its first standby, or to the node itself if it has none.
-    pub(super) fn route_to(&self, lab: &Lab, primary: &NodeName) {
-        let standby = standbys_of(lab, primary).into_iter().find(|node| node.answers());
+    pub(super) fn route_to_primary(&self, lab: &Lab, primary: &NodeName) {
+        let standby = standbys_of(lab, primary).into_iter().find(|node| node.is_responding());
         let routes = [(PRIMARY, primary), (STANDBY, standby.map_or(primary, |node| &node.name))];
         let routes = routes.map(|(tap, node)| (tap.to_owned(), node.clone()));
         self.taps.network.send_modify(|network| network.routes.extend(routes));
@@ -91,10 +99,10 @@ impl ExamAddresses {
     }
 }
 
-async fn refuse_while_down(mut cluster: LabHandle, taps: Arc<Taps>) {
+async fn refuse_connects_to_down_nodes(mut cluster: LabHandle, taps: Arc<Taps>) {
     while cluster.states.changed().await.is_ok() {
         let lab = cluster.lab();
-        let down = nodes(&lab).filter(|node| node.is_down());
+        let down = all_nodes(&lab).filter(|node| node.is_down());
         let down = down.map(|node| node.name.clone()).collect();
         taps.network.send_if_modified(|network| std::mem::replace(&mut network.down, down) != network.down);
     }

@@ -30,9 +30,9 @@ impl LabHandle {
 
     /// Runs a command to completion. The next state shows what it did.
     pub(super) async fn try_execute(&self, command: impl Into<Command>) -> Result<(), String> {
-        let reply = socket_client::call(Some(&self.lab().shared.lab), command.into().to_string()).await;
+        let reply = socket_client::send_command(Some(&self.lab().shared.lab), command.into().to_string()).await;
         reply.map_err(|why| why.to_string())?.error.map_or(Ok(()), Err)?;
-        self.next_tick().await
+        self.wait_for_next_tick().await
     }
 
     /// Like `ask`, but names the command in the error.
@@ -41,25 +41,27 @@ impl LabHandle {
         self.try_execute(command.clone()).await.map_err(|why| format!("the lab could not run `{command}`: {why}"))
     }
 
-    async fn next_tick(&self) -> Result<(), String> {
+    async fn wait_for_next_tick(&self) -> Result<(), String> {
         let now = self.lab().shared.now;
         self.wait_until("the next tick", |lab| lab.shared.now > now).await
     }
 
-    pub(super) async fn wait_until(&self, what: &str, condition: impl Fn(&Lab) -> bool) -> Result<(), String> {
+    pub(super) async fn wait_until(&self, description: &str, condition: impl Fn(&Lab) -> bool) -> Result<(), String> {
         let mut states = self.states.clone();
         let reached =
             timeout(WAIT_TIMEOUT, states.wait_for(|lab| condition(lab))).await.is_ok_and(|reached| reached.is_ok());
-        if reached { Ok(()) } else { Err(format!("timed out waiting for {what}")) }
+        if reached { Ok(()) } else { Err(format!("timed out waiting for {description}")) }
     }
 
     /// Waits until a standby has all the WAL that its primary has written so far.
     pub(super) async fn wait_for_catchup(&self, primary: &NodeName, standby: &NodeName) -> Result<(), String> {
-        self.next_tick().await?;
+        self.wait_for_next_tick().await?;
         let asked = Some(self.lab().shared.now);
-        self.wait_until("a sample of the primary", |lab| node(lab, primary).and_then(Node::sample_started_at) >= asked)
-            .await?;
-        let position = |lab: &Lab, name| Some(node(lab, name)?.sample.as_ref()?.wal);
+        self.wait_until("a sample of the primary", |lab| {
+            find_node(lab, primary).and_then(Node::sample_started_at) >= asked
+        })
+        .await?;
+        let position = |lab: &Lab, name| Some(find_node(lab, name)?.sample.as_ref()?.wal);
         let written = position(&self.lab(), primary);
         self.wait_until(&format!("{standby} to catch up"), |lab| position(lab, standby) >= written).await
     }
@@ -70,18 +72,18 @@ impl LabHandle {
     }
 }
 
-pub(super) fn nodes(lab: &Lab) -> impl Iterator<Item = &Node> {
+pub(super) fn all_nodes(lab: &Lab) -> impl Iterator<Item = &Node> {
     lab.groups.iter().flat_map(|group| &group.nodes)
 }
 
-pub(super) fn node<'a>(lab: &'a Lab, name: &NodeName) -> Option<&'a Node> {
-    nodes(lab).find(|node| node.name == *name)
+pub(super) fn find_node<'a>(lab: &'a Lab, name: &NodeName) -> Option<&'a Node> {
+    all_nodes(lab).find(|node| node.name == *name)
 }
 
 pub(super) fn standbys_of<'a>(lab: &'a Lab, upstream: &'a NodeName) -> Vec<&'a Node> {
     lab.groups.iter().flat_map(|group| group.standbys_of(upstream)).collect()
 }
 
-pub(super) fn sql_on(node: &NodeName, text: &str) -> Command {
+pub(super) fn sql_command(node: &NodeName, text: &str) -> Command {
     Sql { node: node.clone(), session: None, text: text.to_owned() }.into()
 }

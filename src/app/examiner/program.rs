@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::app::cmd::run;
-use crate::model::safe_text;
+use crate::model::escape_control_chars;
 use crate::relay::sockets;
 use crate::runtime::owner::ProcStat;
 
@@ -33,9 +33,9 @@ pub(super) struct ExaminedProgram {
 }
 
 impl ExaminedProgram {
-    pub(super) fn start(words: &[String], variables: &[(String, String)]) -> io::Result<Self> {
+    pub(super) fn start(argv: &[String], variables: &[(String, String)]) -> io::Result<Self> {
         let (reader, writer) = io::pipe()?;
-        let mut command = run::command(&words[0], &words[1..], variables);
+        let mut command = run::command(&argv[0], &argv[1..], variables);
         command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
         let child = command.process_group(0).spawn()?;
         let group = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or(io::ErrorKind::NotFound)?;
@@ -74,14 +74,14 @@ impl ExaminedProgram {
     pub(super) fn output_tail(&self) -> String {
         let text = String::from_utf8_lossy(&self.output.borrow()).into_owned();
         let mut lines: Vec<String> =
-            text.lines().map(str::trim).filter(|line| !line.is_empty()).map(safe_text).collect();
+            text.lines().map(str::trim).filter(|line| !line.is_empty()).map(escape_control_chars).collect();
         lines.dedup();
         let last = &lines[lines.len().saturating_sub(OUTPUT_TAIL.1)..];
         if last.is_empty() { String::new() } else { format!(" It printed:\n{}", last.join("\n")) }
     }
 
     /// The addresses that it has TCP connections to. Only Linux reports them.
-    pub(super) fn peers(&self) -> Vec<SocketAddr> {
+    pub(super) fn tcp_peer_addresses(&self) -> Vec<SocketAddr> {
         let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
         // Not by rustix's getpgid: it can't return the group 0 of the kernel's threads.
         let group = |process: &Path| Some(ProcStat::parse(&fs::read_to_string(process.join("stat")).ok()?)?.group);
@@ -89,8 +89,9 @@ impl ExaminedProgram {
         let files = own.flat_map(|process| entries(&process.path().join("fd")));
         let files: BTreeSet<String> =
             files.filter_map(|file| Some(fs::read_link(file.path()).ok()?.to_str()?.to_owned())).collect();
-        let own =
-            sockets::established().into_iter().filter(|socket| files.contains(&format!("socket:[{}]", socket.inode)));
+        let own = sockets::list_established_connections()
+            .into_iter()
+            .filter(|socket| files.contains(&format!("socket:[{}]", socket.inode)));
         own.map(|socket| socket.peer).collect()
     }
 }

@@ -25,7 +25,7 @@ const LIMITS: ExamLimits = ExamLimits {
 };
 
 /// Runs the trial and reports the result without the advice, since finding the fix is the exercise. A `reset` cancels it.
-pub async fn examine(cluster: LabHandle, trial: Trial, conninfo: Vec<(String, String)>) {
+pub async fn run_trial_and_report_grade(cluster: LabHandle, trial: Trial, conninfo: Vec<(String, String)>) {
     let mut states = cluster.states.clone();
     let is_reset = async { drop(states.wait_for(|lab| lab.shared.exam.is_none() || lab.shared.is_resetting()).await) };
     let (grade, why) = tokio::select! {
@@ -39,25 +39,25 @@ pub async fn examine(cluster: LabHandle, trial: Trial, conninfo: Vec<(String, St
 }
 
 async fn run_trial(cluster: &LabHandle, trial: Trial, conninfo: &[(String, String)]) -> Result<TrialReport, ExamAbort> {
-    let first = cluster.lab().first().primary.clone();
+    let first = cluster.lab().first_group().primary.clone();
     let mut addresses = ExamAddresses::open(cluster, &[]).await?;
     if let Some(programs) = setup::client_programs().filter(|programs| programs.path("psql").is_file()) {
         let psql = programs.environment().into_iter().chain([("PSQL", programs.path("psql").into())]);
         addresses.variables.extend(psql.map(|(name, value)| (name.to_owned(), value.to_string_lossy().into_owned())));
     }
-    let words = ["sh", "-c", SCRIPT, "shop", &with_addresses(conninfo, &addresses)].map(str::to_owned);
+    let words = ["sh", "-c", SCRIPT, "shop", &conninfo_with_exam_addresses(conninfo, &addresses)].map(str::to_owned);
     let mut examiner = Examiner::start(cluster, addresses, &words, LIMITS)?;
     let report = examiner.run_trial(trial, Duration::ZERO).await?;
-    examiner.repair().await?;
+    examiner.repair_cluster().await?;
     drop(examiner);
-    if let Some(first) = first.filter(|first| cluster.lab().first().primary.as_ref() != Some(first)) {
+    if let Some(first) = first.filter(|first| cluster.lab().first_group().primary.as_ref() != Some(first)) {
         cluster.execute(HandoverCommand::Switchover(first)).await?;
         cluster.wait_until("all standbys to stream", is_healthy).await?;
     }
     Ok(report)
 }
 
-fn with_addresses(conninfo: &[(String, String)], addresses: &ExamAddresses) -> String {
+fn conninfo_with_exam_addresses(conninfo: &[(String, String)], addresses: &ExamAddresses) -> String {
     let address =
         |host: &str| addresses.address_of(&if host == PRIMARY_HOST { PRIMARY.to_owned() } else { node_variable(host) });
     let one = |(keyword, value): &(String, String)| {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::Examiner;
-use super::cluster::{node, sql_on, standbys_of};
+use super::cluster::{find_node, sql_command, standbys_of};
 use crate::model::basics::terms::Stream;
 use crate::model::commands::{Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction};
 use crate::model::network::links::{LinkEnd, LinkFaultKind, LinkSelector};
@@ -30,7 +30,12 @@ pub(super) struct TrialRoles {
 
 impl TrialRoles {
     /// `read` is a standby that the program reads from. The error says why the trial can't run.
-    pub(super) fn of(trial: Trial, lab: &Lab, old: NodeName, read: Option<&NodeName>) -> Result<Self, String> {
+    pub(super) fn assign_for_trial(
+        trial: Trial,
+        lab: &Lab,
+        old: NodeName,
+        standby_being_read: Option<&NodeName>,
+    ) -> Result<Self, String> {
         let standbys: Vec<&NodeName> = standbys_of(lab, &old).into_iter().map(|node| &node.name).collect();
         let other = lab.groups.iter().filter_map(|group| group.primary.as_ref()).find(|primary| **primary != old);
         // The last one: a program that takes the first host which answers must not pass by luck.
@@ -41,9 +46,9 @@ impl TrialRoles {
             (Trial::Cut, ..) if !cfg!(target_os = "linux") => Err("Only Linux lets replab drop packets."),
             (Trial::Full | Trial::Restart, ..) => Ok(&old),
             (Trial::Switchover | Trial::Promotion, ..) if last.is_none() => Err("The primary has no standby."),
-            (Trial::Promotion, ..) => {
-                read.filter(|read| standbys.contains(read)).ok_or("The program reads from no standby (REPLAB_STANDBY).")
-            }
+            (Trial::Promotion, ..) => standby_being_read
+                .filter(|read| standbys.contains(read))
+                .ok_or("The program reads from no standby (REPLAB_STANDBY)."),
             _ => last.or(other).ok_or("No other server could take over."),
         }?;
         Ok(Self { is_standby: standbys.contains(&new), new: new.clone(), old: old.clone() })
@@ -52,61 +57,70 @@ impl TrialRoles {
 
 impl Examiner<'_> {
     /// Injects the trial's fault. Returns when the cluster accepts writes again, also at the primary address.
-    pub(super) async fn inject(&self, trial: Trial, roles: &TrialRoles) -> Result<(), String> {
+    pub(super) async fn inject_trial_fault(&self, trial: Trial, roles: &TrialRoles) -> Result<(), String> {
         let (cluster, TrialRoles { old, new, .. }) = (self.cluster, roles);
         match trial {
             Trial::Crash => {
                 let inserts = self.addresses.taps.evidence().inserts;
-                if !inserts || self.trigger_trap(old, Trap::LoseInsert).await.is_err() {
-                    self.trigger_trap(old, Trap::LoseCommit).await?;
+                if !inserts || self.set_trap_and_await_trigger(old, Trap::LoseInsert).await.is_err() {
+                    self.set_trap_and_await_trigger(old, Trap::LoseCommit).await?;
                 }
                 if roles.is_standby {
                     cluster.wait_for_catchup(old, new).await?;
                 }
-                self.fail_over(PowerAction::Kill.of(old.clone()), DETECTION_DELAY, roles).await?;
+                self.fail_over(PowerAction::Kill.command_for(old.clone()), DETECTION_DELAY, roles).await?;
             }
-            Trial::Frozen => self.fail_over(PowerAction::Freeze.of(old.clone()), DETECTION_DELAY, roles).await?,
+            Trial::Frozen => {
+                self.fail_over(PowerAction::Freeze.command_for(old.clone()), DETECTION_DELAY, roles).await?;
+            }
             Trial::Cut => {
-                self.trigger_trap(old, Trap::CutAfterCommit).await?;
+                self.set_trap_and_await_trigger(old, Trap::CutAfterCommit).await?;
                 let isolate = LinkCommand::Inject(LinkFaultKind::Cut, LinkSelector::Of(LinkEnd::Node(old.clone())));
                 self.fail_over(isolate.into(), DETECTION_DELAY, roles).await?;
             }
-            Trial::Outage => self.fail_over(PowerAction::Kill.of(old.clone()), self.limits.outage, roles).await?,
-            Trial::Promotion => self.fail_over(PowerAction::Kill.of(old.clone()), DETECTION_DELAY, roles).await?,
+            Trial::Outage => {
+                self.fail_over(PowerAction::Kill.command_for(old.clone()), self.limits.outage, roles).await?;
+            }
+            Trial::Promotion => {
+                self.fail_over(PowerAction::Kill.command_for(old.clone()), DETECTION_DELAY, roles).await?;
+            }
             Trial::Switchover => {
                 cluster.execute(HandoverCommand::Switchover(new.clone())).await?;
                 cluster.wait_until("the old primary to follow", is_healthy).await?;
                 let opened = self.addresses.taps.evidence().opened;
                 sleep(self.limits.ttl).await;
                 // A program that rarely writes must not pass by luck.
-                self.wait_for_evidence(|evidence| evidence.opened > opened || evidence.has_tried(new)).await;
+                self.wait_for_evidence(|evidence| {
+                    evidence.opened > opened || evidence.has_tried_write_since_fault(new)
+                })
+                .await;
             }
             Trial::Full => self.exhaust_connections(old).await?,
             Trial::Restart => {
                 if self.addresses.taps.evidence().has_transactions {
                     // If no further transaction starts, the restart interrupts single statements.
-                    drop(self.trigger_trap(old, Trap::HoldTransaction).await);
+                    drop(self.set_trap_and_await_trigger(old, Trap::HoldTransaction).await);
                 }
-                self.interrupt_service(PowerAction::Stop.of(old.clone()), DETECTION_DELAY).await?;
-                cluster.execute(PowerAction::Start.of(old.clone())).await?;
+                self.interrupt_service(PowerAction::Stop.command_for(old.clone()), DETECTION_DELAY).await?;
+                cluster.execute(PowerAction::Start.command_for(old.clone())).await?;
             }
         }
-        cluster.wait_until("the primary to answer", |lab| node(lab, new).is_some_and(Node::answers)).await?;
-        self.addresses.route_to(&cluster.lab(), new);
+        cluster.wait_until("the primary to answer", |lab| find_node(lab, new).is_some_and(Node::is_responding)).await?;
+        self.addresses.route_to_primary(&cluster.lab(), new);
         Ok(())
     }
 
     /// Replay pauses meanwhile: the limit would reach the standbys too, and only this server is to be full.
     async fn exhaust_connections(&self, primary: &NodeName) -> Result<(), String> {
-        let standbys = standbys(&self.cluster.lab(), |_, _| true);
+        let standbys = standbys_matching(&self.cluster.lab(), |_, _| true);
         for standby in &standbys {
             self.cluster.execute(NodeCommand::PauseReplay(standby.clone())).await?;
         }
         for statement in sql::NO_CONNECTIONS {
-            self.cluster.execute(sql_on(primary, statement)).await?;
+            self.cluster.execute(sql_command(primary, statement)).await?;
         }
         sleep(FULL_DURATION).await;
-        self.cluster.execute(sql_on(primary, sql::ANY_CONNECTIONS)).await?;
+        self.cluster.execute(sql_command(primary, sql::ANY_CONNECTIONS)).await?;
         for standby in &standbys {
             self.cluster.execute(NodeCommand::ResumeReplay(standby.clone())).await?;
         }
@@ -114,7 +128,7 @@ impl Examiner<'_> {
     }
 
     /// Sets a trap, and waits until the program has triggered it.
-    async fn trigger_trap(&self, node: &NodeName, trap: Trap) -> Result<(), String> {
+    async fn set_trap_and_await_trigger(&self, node: &NodeName, trap: Trap) -> Result<(), String> {
         let network = &self.addresses.taps.network;
         network.send_modify(|network| network.trap = Some((node.clone(), trap)));
         let triggered =
@@ -145,11 +159,11 @@ impl Examiner<'_> {
     }
 
     /// Heals all faults and makes every other node follow its primary.
-    pub(super) async fn repair(&self) -> Result<(), String> {
+    pub(super) async fn repair_cluster(&self) -> Result<(), String> {
         let (cluster, network) = (self.cluster, &self.addresses.taps.network);
         let is_up = |node: &Node| !node.is_down();
-        for name in standbys(&cluster.lab(), |_, node| node.upstream.is_none() && is_up(node)) {
-            cluster.execute(PowerAction::Kill.of(name)).await?;
+        for name in standbys_matching(&cluster.lab(), |_, node| node.upstream.is_none() && is_up(node)) {
+            cluster.execute(PowerAction::Kill.command_for(name)).await?;
         }
         if cluster.lab().iter().any(|group| !group.faults().is_empty()) {
             cluster.execute(Command::HEAL).await?;
@@ -160,21 +174,22 @@ impl Examiner<'_> {
             !upstream.is_some_and(is_up) || group.standby_status(node).link == LinkStatus::Forked
         };
         while !is_healthy(&cluster.lab()) {
-            let is_due =
-                |lab: &Lab| is_healthy(lab) || (lab.shared.ops.is_empty() && !standbys(lab, needs_rejoin).is_empty());
+            let is_due = |lab: &Lab| {
+                is_healthy(lab) || (lab.shared.ops.is_empty() && !standbys_matching(lab, needs_rejoin).is_empty())
+            };
             cluster.wait_until("all standbys to stream", is_due).await?;
-            for name in standbys(&cluster.lab(), needs_rejoin) {
+            for name in standbys_matching(&cluster.lab(), needs_rejoin) {
                 cluster.execute(MemberCommand::Rejoin { node: name, method: None }).await?;
             }
         }
         let primary = network.borrow().routes[PRIMARY].clone();
-        self.addresses.route_to(&cluster.lab(), &primary);
+        self.addresses.route_to_primary(&cluster.lab(), &primary);
         Ok(())
     }
 }
 
 /// The nodes that aren't their group's primary and match the predicate.
-fn standbys(lab: &Lab, predicate: impl Fn(Model, &Node) -> bool) -> Vec<NodeName> {
+fn standbys_matching(lab: &Lab, predicate: impl Fn(Model, &Node) -> bool) -> Vec<NodeName> {
     let all = lab.iter().flat_map(|group| group.group.nodes.iter().map(move |node| (group, node)));
     let found = all.filter(|(group, node)| group.primary.as_ref() != Some(&node.name) && predicate(*group, node));
     found.map(|(_, node)| node.name.clone()).collect()
@@ -182,7 +197,7 @@ fn standbys(lab: &Lab, predicate: impl Fn(Model, &Node) -> bool) -> Vec<NodeName
 
 pub(super) fn is_healthy(lab: &Lab) -> bool {
     let is_unhealthy = |group: Model, node: &Node| {
-        !node.answers() || group.standby_status(node).link != LinkStatus::Connected(Stream::Streaming)
+        !node.is_responding() || group.standby_status(node).link != LinkStatus::Connected(Stream::Streaming)
     };
-    lab.shared.ops.is_empty() && standbys(lab, is_unhealthy).is_empty()
+    lab.shared.ops.is_empty() && standbys_matching(lab, is_unhealthy).is_empty()
 }

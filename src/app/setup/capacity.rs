@@ -16,21 +16,23 @@ const MIN_FREE_BYTES: u64 = 512 * MIB;
 const OPEN_FILES: u64 = 1024;
 
 /// Bytes that must be free for a lab whose writer stops below this floor.
-pub fn required_bytes(floor: u64) -> u64 {
-    MIN_FREE_BYTES.max(if floor == 0 { 0 } else { floor + LAB_BYTES })
+pub fn required_free_bytes(min_free_bytes: u64) -> u64 {
+    MIN_FREE_BYTES.max(if min_free_bytes == 0 { 0 } else { min_free_bytes + LAB_BYTES })
 }
 
 /// Refuses a disk with too little free space, including one where the writer would stop immediately.
-pub fn check_disk_space(path: &Path, floor: u64) -> Result<()> {
-    let Some(free) = free_bytes(path).ok().filter(|free| *free < required_bytes(floor)) else { return Ok(()) };
+pub fn check_disk_space(path: &Path, min_free_bytes: u64) -> Result<()> {
+    let Some(free) = free_bytes(path).ok().filter(|free| *free < required_free_bytes(min_free_bytes)) else {
+        return Ok(());
+    };
     let mb = |bytes: u64| bytes / 1_000_000;
     let mut why = format!("only {} MB are free at {}", mb(free), path.display());
     let mut hint = format!(
         "free at least {} MB there; replab clean --all removes old labs and templates",
-        mb(required_bytes(floor))
+        mb(required_free_bytes(min_free_bytes))
     );
     if free >= MIN_FREE_BYTES {
-        why += &format!(", and the writer is paused while less than {} MB are free (--disk-floor)", mb(floor));
+        why += &format!(", and the writer is paused while less than {} MB are free (--disk-floor)", mb(min_free_bytes));
         hint += &format!("; or --disk-floor {}MB", (free - LAB_BYTES) / 2 / MIB);
     }
     Err(RuntimeError::new("create a lab", why).with_hint(hint))
@@ -38,12 +40,12 @@ pub fn check_disk_space(path: &Path, floor: u64) -> Result<()> {
 
 /// Checks that the cache and state directories are writable.
 pub fn check_writable(dirs: &Dirs) -> Result<()> {
-    probe_write(&dirs.cache, "XDG_CACHE_HOME")?;
-    probe_write(&dirs.state, "XDG_STATE_HOME")
+    check_dir_writable(&dirs.cache, "XDG_CACHE_HOME")?;
+    check_dir_writable(&dirs.state, "XDG_STATE_HOME")
 }
 
 /// Writes and removes a file in a directory, or in its nearest existing ancestor.
-pub fn probe_write(dir: &Path, variable: &str) -> Result<()> {
+pub fn check_dir_writable(dir: &Path, env_variable: &str) -> Result<()> {
     let existing = dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
     let written = tempfile::Builder::new().prefix(".replab-").tempfile_in(existing);
     let written = written.and_then(|mut file| file.write_all(b"tried\n").and_then(|()| file.flush()));
@@ -51,7 +53,7 @@ pub fn probe_write(dir: &Path, variable: &str) -> Result<()> {
         what: format!("write to {}", dir.display()),
         // Without the temporary file's name, which means nothing to the user.
         why: err.get_ref().and_then(|inner| inner.source()).map_or(err.to_string(), ToString::to_string),
-        hint: Some(format!("make it writable, or choose another directory: {variable}=DIR")),
+        hint: Some(format!("make it writable, or choose another directory: {env_variable}=DIR")),
     })
 }
 
@@ -76,18 +78,18 @@ const LIMITS: [ResourceLimit; 4] = [
 ];
 
 /// The limit with its soft value raised to `OPEN_FILES`, as far as the hard value allows. None means unlimited.
-fn raised(limit: Rlimit) -> Rlimit {
+fn raised_open_files_limit(limit: Rlimit) -> Rlimit {
     let target = limit.maximum.map_or(OPEN_FILES, |hard| hard.min(OPEN_FILES));
     Rlimit { current: limit.current.map(|soft| soft.max(target)), ..limit }
 }
 
 /// Raises the soft limit on open files, then refuses limits too low for a lab.
 /// If its servers are containers (`processes` is false), only that of open files matters.
-pub fn check_limits(processes: bool) -> Result<()> {
-    if let Err(error) = setrlimit(Resource::Nofile, raised(getrlimit(Resource::Nofile))) {
+pub fn raise_and_check_rlimits(servers_are_processes: bool) -> Result<()> {
+    if let Err(error) = setrlimit(Resource::Nofile, raised_open_files_limit(getrlimit(Resource::Nofile))) {
         tracing::warn!(%error, "the limit on open files could not be raised");
     }
-    let ours = if processes { &LIMITS[..] } else { &LIMITS[..1] };
+    let ours = if servers_are_processes { &LIMITS[..] } else { &LIMITS[..1] };
     let low = |limit: &&ResourceLimit| getrlimit(limit.resource).current.is_some_and(|now| now < limit.min);
     let Some(limit) = ours.iter().find(low) else { return Ok(()) };
     let now = getrlimit(limit.resource).current.unwrap_or_default();
@@ -102,7 +104,7 @@ mod tests {
     #[test]
     fn required_space_is_lab_size_plus_disk_floor() {
         assert_eq!(
-            (required_bytes(0), required_bytes(100 * MIB), required_bytes(1024 * MIB)),
+            (required_free_bytes(0), required_free_bytes(100 * MIB), required_free_bytes(1024 * MIB)),
             (MIN_FREE_BYTES, MIN_FREE_BYTES, 1280 * MIB)
         );
         let dir = tempfile::tempdir().expect("a directory");
@@ -119,11 +121,11 @@ mod tests {
     #[test]
     fn writability_is_checked_by_writing() {
         let dir = tempfile::tempdir().expect("a directory");
-        assert!(probe_write(&dir.path().join("not/there/yet"), "X").is_ok());
+        assert!(check_dir_writable(&dir.path().join("not/there/yet"), "X").is_ok());
         assert_eq!(std::fs::read_dir(dir.path()).expect("read").count(), 0, "nothing is left");
         let file = dir.path().join("file");
         std::fs::write(&file, "").expect("written");
-        let why = probe_write(&file.join("below"), "XDG_STATE_HOME").expect_err("not a directory");
+        let why = check_dir_writable(&file.join("below"), "XDG_STATE_HOME").expect_err("not a directory");
         assert!(why.to_string().contains("file/below") && why.hint.is_some_and(|h| h.contains("XDG_STATE_HOME=DIR")));
     }
 
@@ -135,7 +137,7 @@ mod tests {
             (Some(4096), Some(8192), Some(4096)),
             (None, None, None),
         ] {
-            assert_eq!(raised(Rlimit { current, maximum }), Rlimit { current: expected, maximum });
+            assert_eq!(raised_open_files_limit(Rlimit { current, maximum }), Rlimit { current: expected, maximum });
         }
     }
 }

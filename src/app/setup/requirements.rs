@@ -27,7 +27,7 @@ pub struct RuntimeNeeds {
 
 /// Refuses settings with which the cluster can't run.
 pub fn validate_settings(topology: &Topology) -> Result<()> {
-    let too_low = topology.too_low();
+    let too_low = topology.too_low_settings();
     if too_low.is_empty() {
         return Ok(());
     }
@@ -43,12 +43,13 @@ pub struct Requirements<'a> {
 
 impl<'a> Requirements<'a> {
     /// Refuses options that contradict each other, or a version that is too old for the lab.
-    pub fn of(common: &'a GlobalOptions, needs: RuntimeNeeds) -> Result<Self> {
-        if let Some(why) = contradiction(common) {
+    pub fn from_options(common: &'a GlobalOptions, needs: RuntimeNeeds) -> Result<Self> {
+        if let Some(why) = describe_option_conflict(common) {
             return Err(UsageError(why).into());
         }
         if let Some(named) = common.postgres {
-            versions::validate(named).map_err(|why| NoRuntimeError(vec![format!("  --postgres {named}: {why}")]))?;
+            versions::check_major_with_warning(named)
+                .map_err(|why| NoRuntimeError(vec![format!("  --postgres {named}: {why}")]))?;
             if let Some(min_version) = needs.min_version.filter(|min_version| named < *min_version) {
                 let why = format!(
                     "  --postgres {named}: the lesson needs PostgreSQL {min_version} or newer; ask for --postgres {min_version}"
@@ -68,7 +69,7 @@ impl<'a> Requirements<'a> {
         self.common.runtime != RuntimeChoice::Process && self.common.pg_bin.is_none()
     }
 
-    pub fn allows_process(&self) -> bool {
+    pub fn allows_process_runtime(&self) -> bool {
         self.common.runtime != RuntimeChoice::Docker && self.common.image.is_none() && !self.needs.cpu_limits
     }
 
@@ -77,25 +78,25 @@ impl<'a> Requirements<'a> {
         self.common.pg_bin.as_deref()
     }
 
-    pub fn versions(&self) -> VersionRequirement {
+    pub fn version_requirement(&self) -> VersionRequirement {
         VersionRequirement { exact: self.common.postgres, minimum: self.needs.min_version }
     }
 
     /// The image to look for.
-    pub fn image(&self) -> ImageChoice {
+    pub fn image_choice(&self) -> ImageChoice {
         let major = self.common.postgres.unwrap_or_else(|| POSTGRES.max(self.needs.min_version.unwrap_or(POSTGRES)));
         ImageChoice { explicit: self.common.image.clone(), major }
     }
 
     /// The local image, if any. Rejects one with an unsuitable version.
     pub async fn local_image(&self, engine: &Engine) -> runtime::Result<Option<Image>> {
-        docker::find_image(engine, &self.image()).await?.map(|image| self.validate_image(image)).transpose()
+        docker::find_image(engine, &self.image_choice()).await?.map(|image| self.validate_image(image)).transpose()
     }
 
     /// Rejects an image with an unsuitable version.
     pub fn validate_image(&self, image: Image) -> runtime::Result<Image> {
         let Image { name, major, .. } = &image;
-        let (why, hint) = match self.versions() {
+        let (why, hint) = match self.version_requirement() {
             wanted if wanted.accepts(*major) => return Ok(image),
             VersionRequirement { exact: Some(exact), .. } => (
                 format!("it has PostgreSQL {major}, and --postgres {exact} asks for {exact}"),
@@ -112,7 +113,7 @@ impl<'a> Requirements<'a> {
     /// Refuses to pull or build an image of a version that replab doesn't know, unless the user named it.
     pub fn check_may_fetch(&self, choice: &ImageChoice) -> runtime::Result<()> {
         let named = choice.explicit.is_some() || self.common.postgres.is_some();
-        match versions::validate(choice.major) {
+        match versions::check_major_with_warning(choice.major) {
             Ok(Some(why)) if !named => {
                 let refusal = RuntimeError::new(format!("get an image of PostgreSQL {}", choice.major), why);
                 Err(refusal.with_hint("name a local one: --image IMAGE"))
@@ -122,7 +123,7 @@ impl<'a> Requirements<'a> {
     }
 }
 
-fn contradiction(common: &GlobalOptions) -> Option<String> {
+fn describe_option_conflict(common: &GlobalOptions) -> Option<String> {
     let (image, bin_dir) = (common.image.is_some(), common.pg_bin.is_some());
     let text = match common.runtime {
         _ if image && bin_dir => "--image is for containers and --pg-bin for processes: use only one of them",
@@ -162,14 +163,14 @@ mod tests {
             (Process, None, Some("/x"), false, true),
         ] {
             let common = common(runtime, image, pg_bin, Some(18));
-            let required = Requirements::of(&common, RuntimeNeeds::default()).expect("no contradiction");
-            assert_eq!((required.allows_docker(), required.allows_process()), (docker, process), "{common:?}");
+            let required = Requirements::from_options(&common, RuntimeNeeds::default()).expect("no contradiction");
+            assert_eq!((required.allows_docker(), required.allows_process_runtime()), (docker, process), "{common:?}");
         }
         for (runtime, image, pg_bin) in
             [(Auto, Some("x"), Some("/x")), (Process, Some("x"), None), (Docker, None, Some("/x"))]
         {
             let common = common(runtime, image, pg_bin, None);
-            let why = Requirements::of(&common, RuntimeNeeds::default()).expect_err("contradictory options");
+            let why = Requirements::from_options(&common, RuntimeNeeds::default()).expect_err("contradictory options");
             assert!(why.is::<UsageError>() && why.to_string().contains("use only one of them"), "{why}");
         }
     }
@@ -178,18 +179,26 @@ mod tests {
     fn explicit_version_is_used_or_rejected() {
         let min_version = |min_version| RuntimeNeeds { min_version: Some(min_version), ..RuntimeNeeds::default() };
         let named = common(RuntimeChoice::Auto, None, None, Some(17));
-        let why = Requirements::of(&named, min_version(18)).expect_err("too old").to_string();
+        let why = Requirements::from_options(&named, min_version(18)).expect_err("too old").to_string();
         assert!(why.contains("needs PostgreSQL 18") && why.contains("--postgres 18"), "{why}");
         let old = common(RuntimeChoice::Auto, None, None, Some(14));
-        assert!(Requirements::of(&old, RuntimeNeeds::default()).expect_err("too old").to_string().contains("too old"));
+        assert!(
+            Requirements::from_options(&old, RuntimeNeeds::default())
+                .expect_err("too old")
+                .to_string()
+                .contains("too old")
+        );
         let open = common(RuntimeChoice::Auto, None, None, None);
         let major = |min_version| {
-            Requirements::of(&open, RuntimeNeeds { min_version, ..RuntimeNeeds::default() })
+            Requirements::from_options(&open, RuntimeNeeds { min_version, ..RuntimeNeeds::default() })
                 .expect("no contradiction")
-                .image()
+                .image_choice()
                 .major
         };
         assert_eq!((major(None), major(Some(15)), major(Some(POSTGRES + 1))), (POSTGRES, POSTGRES, POSTGRES + 1));
-        assert_eq!(Requirements::of(&named, min_version(16)).expect("no contradiction").image().major, 17);
+        assert_eq!(
+            Requirements::from_options(&named, min_version(16)).expect("no contradiction").image_choice().major,
+            17
+        );
     }
 }

@@ -49,19 +49,23 @@ pub(super) struct Audience {
 }
 
 impl Audience {
-    pub(super) fn follow(&mut self, lab: &Lab) {
+    pub(super) fn sync_with_lab(&mut self, lab: &Lab) {
         if self.lab != lab.shared.lab {
-            let texts =
-                lab.shared.lesson().into_iter().flat_map(|script| (0..script.steps.len()).map(|at| script.page_of(at)));
+            let texts = lab
+                .shared
+                .lesson()
+                .into_iter()
+                .flat_map(|script| (0..script.steps.len()).map(|at| script.page_number_of_step(at)));
             let pairs = std::mem::take(&mut self.pairs);
             *self = Self { lab: lab.shared.lab.clone(), texts: texts.collect(), pairs, ..Self::default() };
         }
-        let asking = lab.shared.script.as_ref().filter(|script| script.asks());
-        self.open_question = asking.and_then(|script| Some((script.at, script.question(script.at)?.choices.len())));
+        let asking = lab.shared.script.as_ref().filter(|script| script.is_awaiting_answer());
+        self.open_question =
+            asking.and_then(|script| Some((script.at, script.question_at_step(script.at)?.choices.len())));
     }
 
     /// Returns the response body, which for a pair is its number in the list. None if the message is rejected.
-    pub(super) fn receive(&mut self, AudienceMessage { sender, feedback }: AudienceMessage) -> Option<String> {
+    pub(super) fn handle_message(&mut self, AudienceMessage { sender, feedback }: AudienceMessage) -> Option<String> {
         let keep =
             |all: &mut BTreeMap<u32, usize>, value| (all.len() < MAX_PARTICIPANTS).then(|| all.insert(sender, value));
         match feedback {

@@ -7,13 +7,13 @@ use serde_json::{Value, json};
 
 use super::events::EventFeed;
 use crate::app::page::{SHADES, SIZE, html};
-use crate::app::playhead::view_for;
+use crate::app::playhead::export_view;
 use crate::model::lessons::script::Script;
 use crate::model::{Lab, Stamp};
 use crate::pg::secret::Secret;
 use crate::recording::keyframes::Mark;
 use crate::ui::animation::Animation;
-use crate::ui::lesson::words::words;
+use crate::ui::lesson::words::current_lesson_text;
 use crate::ui::view::Medium;
 use crate::ui::{self, View};
 
@@ -64,17 +64,17 @@ struct BroadcastEvent<'a> {
 
 impl Broadcast {
     pub(super) fn new() -> Self {
-        let views = SHADES.map(|shade| view_for(Medium::Page, SIZE, shade));
-        let encoder = Animation::new(SIZE, SHADES.map(|shade| view_for(Medium::Page, SIZE, shade).theme));
+        let views = SHADES.map(|shade| export_view(Medium::Page, SIZE, shade));
+        let encoder = Animation::new(SIZE, SHADES.map(|shade| export_view(Medium::Page, SIZE, shade).theme));
         Self { views, encoder, labs: 0, sent: SentState::default() }
     }
 
-    pub(super) fn mirror(&mut self, presenter: &View) {
+    pub(super) fn mirror_presenter_focus(&mut self, presenter: &View) {
         self.views.iter_mut().for_each(|view| view.copy_focus_from(presenter));
     }
 
     /// Adds the next event, if one is due.
-    pub(super) fn send(&mut self, lab: &Lab, marks: &[Mark], secrets: &[&Secret], events: &EventFeed) {
+    pub(super) fn send_event_if_due(&mut self, lab: &Lab, marks: &[Mark], secrets: &[&Secret], events: &EventFeed) {
         let is_new = self.sent.lab != lab.shared.lab;
         let frame_number = |at: Stamp| at.0 / 1_000 / FRAME_MS;
         if !is_new && frame_number(lab.shared.now) == frame_number(self.sent.at) {
@@ -84,37 +84,41 @@ impl Broadcast {
         if is_keyframe {
             self.labs += usize::from(is_new);
             self.sent = SentState { lab: lab.shared.lab.clone(), marks: marks.len(), ..SentState::default() };
-            self.encoder.forget();
+            self.encoder.forget_last_frame();
             let title = lab.shared.lesson().map_or("replab", |script| &script.title);
             event.lab =
                 Some(json!({"number": self.labs, "title": title, "cols": SIZE.0, "rows": SIZE.1, "ms": FRAME_MS}));
         }
         self.sent.at = lab.shared.now;
-        let is_secret = |text: &str| has_password(text, secrets);
+        let is_secret = |text: &str| may_reveal_password(text, secrets);
         let lab = lab.redacted(is_secret);
         self.add_frame(&lab, &mut event);
-        self.add_text(&lab, &mut event);
+        self.add_lesson_text(&lab, &mut event);
         // A lesson's own actions are not sent as marks: they could reveal an incident's cause.
         let new = marks.iter().skip(std::mem::replace(&mut self.sent.marks, marks.len()));
         let public = new.filter(|mark| (mark.is_chapter || lab.shared.script.is_none()) && !is_secret(&mark.text));
         event.marks = public.map(|mark| (mark.text.as_str(), mark.is_chapter)).collect();
-        events.add(&json!(event).to_string(), is_keyframe);
+        events.push_event(&json!(event).to_string(), is_keyframe);
     }
 
     fn add_frame(&mut self, lab: &Lab, event: &mut BroadcastEvent<'_>) {
         self.views.iter_mut().for_each(|view| view.sync_with_lesson(lab));
         let [dark, light] = &self.views;
-        event.frame = self.encoder.add(&ui::render_to_buffer(lab, dark), || ui::render_to_buffer(lab, light));
-        let styles = self.encoder.styles();
+        event.frame =
+            self.encoder.add_frame_and_diff(&ui::render_to_buffer(lab, dark), || ui::render_to_buffer(lab, light));
+        let styles = self.encoder.style_table_json();
         if std::mem::replace(&mut self.sent.styles, styles.len()) != styles.len() {
             event.styles = styles;
         }
     }
 
-    fn add_text(&mut self, lab: &Lab, event: &mut BroadcastEvent<'_>) {
+    fn add_lesson_text(&mut self, lab: &Lab, event: &mut BroadcastEvent<'_>) {
         let script = lab.shared.script.as_ref().filter(|script| !script.is_fast_forwarding());
-        let Some((step, mut words)) = script.and_then(Script::text_at).zip(words(lab)) else { return };
-        event.asks = script.filter(|script| script.asks()).map(|script| script.at);
+        let Some((step, mut words)) = script.and_then(Script::displayed_text_index).zip(current_lesson_text(lab))
+        else {
+            return;
+        };
+        event.asks = script.filter(|script| script.is_awaiting_answer()).map(|script| script.at);
         event.metrics = std::mem::take(&mut words.metrics);
         let text = Some(html::text(step, &words).finish());
         if self.sent.text != text {
@@ -125,7 +129,7 @@ impl Broadcast {
 }
 
 /// Whether a text contains one of the lab's passwords, or mentions a password: the presenter may type their own.
-fn has_password(text: &str, secrets: &[&Secret]) -> bool {
+fn may_reveal_password(text: &str, secrets: &[&Secret]) -> bool {
     let has = |secret: &&Secret| text.contains(secret.reveal().get(..SECRET_PREFIX_LEN).unwrap_or(secret.reveal()));
     secrets.iter().any(has) || text.contains("SCRAM-SHA-256$") || text.to_ascii_lowercase().contains("password")
 }

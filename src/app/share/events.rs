@@ -25,7 +25,7 @@ struct EventLog {
 
 impl EventFeed {
     /// Adds a single-line event. A keyframe doesn't depend on earlier events, so those are discarded.
-    pub(super) fn add(&self, data: &str, is_keyframe: bool) {
+    pub(super) fn push_event(&self, data: &str, is_keyframe: bool) {
         self.0.send_modify(|log| {
             let number = log.first + log.events.len();
             if is_keyframe {
@@ -40,13 +40,13 @@ impl EventFeed {
         self.0.borrow().bytes > RETAINED_BYTES
     }
 
-    pub(super) fn viewers(&self) -> usize {
+    pub(super) fn viewer_count(&self) -> usize {
         self.0.receiver_count()
     }
 
     /// A viewer who starts at this event, or at the first one that is kept.
-    pub(super) fn viewer(&self, next: usize) -> Viewer {
-        Viewer { log: self.0.subscribe(), next }
+    pub(super) fn subscribe_from(&self, first_event: usize) -> Viewer {
+        Viewer { log: self.0.subscribe(), next: first_event }
     }
 }
 
@@ -56,7 +56,7 @@ pub(super) struct Viewer {
 }
 
 impl Viewer {
-    pub(super) async fn next(&mut self) -> Option<Bytes> {
+    pub(super) async fn next_event_or_keepalive(&mut self) -> Option<Bytes> {
         let next = self.next;
         let Ok(log) = timeout(KEEPALIVE_INTERVAL, self.log.wait_for(|log| log.first + log.events.len() > next)).await
         else {
@@ -77,10 +77,10 @@ mod tests {
     async fn viewer_resumes_at_its_position_or_last_keyframe() {
         let events = EventFeed::default();
         for (data, is_keyframe) in [("a", true), ("b", false), ("c", true), ("d", false)] {
-            events.add(data, is_keyframe);
+            events.push_event(data, is_keyframe);
         }
         for (next, gets) in [(1, "id: 2\ndata: c\n\n"), (3, "id: 3\ndata: d\n\n"), (4, "data: {}\n\n")] {
-            assert_eq!(events.viewer(next).next().await.unwrap(), gets);
+            assert_eq!(events.subscribe_from(next).next_event_or_keepalive().await.unwrap(), gets);
         }
     }
 }

@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::audience::{AudienceMessage, Feedback};
 use crate::model::commands::Command;
 use crate::model::lessons::script::{Step, StepKind};
-use crate::model::{Lab, safe_text};
+use crate::model::{Lab, escape_control_chars};
 use crate::ui::class::PairProgress;
 
 /// A pair reports on each change, and at least this often. Also the request timeout.
@@ -38,33 +38,33 @@ impl PairReporter {
     /// Joins the list at `HOST:PORT/WORD`. The error says why not.
     pub(super) async fn join(address: &str) -> Result<Self, String> {
         let (address, id) = (address.trim_start_matches("http://").trim_end_matches('/').to_owned(), fastrand::u32(..));
-        let first = report(&address, id, PairProgress::default()).await;
-        let first = first.map_err(|why| safe_text(&format!("can't join {address}: {why}")))?;
+        let first = send_progress_to_teacher(&address, id, PairProgress::default()).await;
+        let first = first.map_err(|why| escape_control_chars(&format!("can't join {address}: {why}")))?;
         let ((pair, mut changes), (answered, number)) =
             (watch::channel(PairProgress::default()), watch::channel(Some(first)));
         let sending = tokio::spawn(async move {
             while !matches!(timeout(REPORT_INTERVAL, changes.changed()).await, Ok(Err(_))) {
                 let pair = changes.borrow_and_update().clone();
-                answered.send_replace(report(&address, id, pair).await.ok());
+                answered.send_replace(send_progress_to_teacher(&address, id, pair).await.ok());
             }
         });
         Ok(Self { pair, number, lab: String::new(), has_task: false, _sending: AbortOnDropHandle::new(sending) })
     }
 
-    pub(super) fn follow(&mut self, lab: &Lab) {
+    pub(super) fn sync_lesson_progress(&mut self, lab: &Lab) {
         let Some(script) = lab.shared.lesson() else { return };
         let mut now = self.pair.borrow().clone();
         if self.lab != lab.shared.lab || script.jump.is_some() {
             self.lab.clone_from(&lab.shared.lab);
-            now = PairProgress { lesson: script.stem().to_owned(), ..PairProgress::default() };
+            now = PairProgress { lesson: script.file_stem().to_owned(), ..PairProgress::default() };
         }
         let goals = |steps: &[Step]| steps.iter().filter(|step| matches!(step.kind, StepKind::Goal { .. })).count();
         let reached = goals(&script.steps[..script.current_index().min(script.steps.len())]);
-        self.has_task = !script.goal().is_empty();
+        self.has_task = !script.current_goal_conditions().is_empty();
         now.is_stuck &= reached == now.reached;
         // A jump makes the lab complete the goals that it passes.
         now.saw_solution |= script.showing_solution || (reached > 0 && script.skipped && now.commands.is_empty());
-        (now.text, now.reached, now.goals) = (script.page().0, reached, goals(&script.steps));
+        (now.text, now.reached, now.goals) = (script.page_number_and_total().0, reached, goals(&script.steps));
         if *self.pair.borrow() != now {
             self.pair.send_replace(now);
         }
@@ -87,12 +87,12 @@ impl PairReporter {
         });
     }
 
-    pub(super) fn toggle_stuck(&self) {
+    pub(super) fn toggle_stuck_flag(&self) {
         self.pair.send_modify(|pair| pair.is_stuck = !pair.is_stuck);
     }
 
     /// A few words for the pair's own screen.
-    pub(super) fn status(&self) -> String {
+    pub(super) fn status_text(&self) -> String {
         match (*self.number.borrow(), self.pair.borrow().is_stuck) {
             (None, _) => "no teacher".to_owned(),
             (Some(number), true) => format!("pair {number} is stuck"),
@@ -102,7 +102,7 @@ impl PairReporter {
 }
 
 /// Returns the pair's number in the list.
-async fn report(address: &str, id: u32, pair: PairProgress) -> Result<usize> {
+async fn send_progress_to_teacher(address: &str, id: u32, pair: PairProgress) -> Result<usize> {
     let (host, code) =
         address.split_once('/').ok_or_else(|| eyre!("write it as the projector shows it, HOST:PORT/WORD"))?;
     let body =

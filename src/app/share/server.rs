@@ -24,10 +24,10 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::audience::Audience;
+use super::default_route_ip;
 use super::events::EventFeed;
-use super::own_address;
 use crate::app::page::html;
-use crate::model::locked;
+use crate::model::lock_ignoring_poison;
 use crate::pg::secret::random_bytes;
 use crate::ui::class::ClassStatus;
 
@@ -69,7 +69,7 @@ impl ShareServer {
     /// Listens at `HOST` or `HOST:DEFAULT_PORT`. The error says why not, and what would work.
     pub(super) fn start(address: &str) -> Result<Self, String> {
         let refused =
-            |why: &str| format!("can't share at {address}: {why}. This machine's address is {}", own_address());
+            |why: &str| format!("can't share at {address}: {why}. This machine's address is {}", default_route_ip());
         let (host, port) = host_and_port(address).ok_or_else(|| refused("expected HOST or HOST:PORT"))?;
         let found = format!("{host}:{}", port.unwrap_or(DEFAULT_PORT)).to_socket_addrs().into_iter().flatten();
         let at = found.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| refused("the name doesn't resolve"))?;
@@ -89,7 +89,7 @@ impl ShareServer {
         let (at, access_code) = (listener.local_addr().map_err(failed)?, random_access_code().map_err(failed)?);
         let (events, audience, guesses) = Default::default();
         let site = Arc::new(Site { events, audience, host, access_code, page: html::live().into(), guesses });
-        let accepting = AbortOnDropHandle::new(tokio::spawn(accept(listener, Arc::clone(&site))));
+        let accepting = AbortOnDropHandle::new(tokio::spawn(accept_connections(listener, Arc::clone(&site))));
         Ok(Self { site, at, _accepting: accepting })
     }
 
@@ -105,8 +105,8 @@ impl ShareServer {
     pub(super) fn class_status(&self) -> ClassStatus {
         ClassStatus {
             url: self.url(),
-            viewers: self.site.events.viewers(),
-            ..locked(&self.site.audience).class_status()
+            viewers: self.site.events.viewer_count(),
+            ..lock_ignoring_poison(&self.site.audience).class_status()
         }
     }
 }
@@ -133,12 +133,12 @@ fn listen(at: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(MAX_CONNECTIONS as u32)
 }
 
-async fn accept(listener: TcpListener, site: Arc<Site>) {
+async fn accept_connections(listener: TcpListener, site: Arc<Site>) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
-                Ok((stream, from)) => drop(connections.spawn(serve(stream, from.ip(), Arc::clone(&site)))),
+                Ok((stream, from)) => drop(connections.spawn(serve_connection(stream, from.ip(), Arc::clone(&site)))),
                 // Out of file descriptors, most likely.
                 Err(_) => sleep(Duration::from_millis(50)).await,
             },
@@ -147,7 +147,7 @@ async fn accept(listener: TcpListener, site: Arc<Site>) {
     }
 }
 
-async fn serve(stream: TcpStream, from: IpAddr, site: Arc<Site>) {
+async fn serve_connection(stream: TcpStream, from: IpAddr, site: Arc<Site>) {
     // hyper asks for the next event only when it has buffer space.
     let progress = Arc::new(Notify::new());
     let service = service_fn(|request| async { Ok::<_, Infallible>(site.respond(request, from, &progress).await) });
@@ -166,23 +166,25 @@ impl Site {
             return text_response(StatusCode::MISDIRECTED_REQUEST, "Use the address that the presenter shows.");
         }
         let path: Vec<&str> = head.uri.path().trim_matches('/').split('/').collect();
-        if let Some(refusal) = self.refusal(path[0], from) {
+        if let Some(refusal) = self.refuse_if_bad_access_code(path[0], from) {
             return refusal;
         }
         match (head.method, &path[1..]) {
-            (Method::GET, []) => response("text/html; charset=utf-8", Full::new(self.page.clone()).boxed_unsync()),
+            (Method::GET, []) => {
+                response_with_headers("text/html; charset=utf-8", Full::new(self.page.clone()).boxed_unsync())
+            }
             (Method::GET, ["events", next]) => {
-                let viewer = (self.events.viewer(next.parse().unwrap_or(0)), Arc::clone(progress));
+                let viewer = (self.events.subscribe_from(next.parse().unwrap_or(0)), Arc::clone(progress));
                 let events = futures_util::stream::unfold(viewer, |(mut viewer, progress)| async {
                     progress.notify_one();
-                    Some((Ok(Frame::data(viewer.next().await?)), (viewer, progress)))
+                    Some((Ok(Frame::data(viewer.next_event_or_keepalive().await?)), (viewer, progress)))
                 });
-                response("text/event-stream", StreamBody::new(events).boxed_unsync())
+                response_with_headers("text/event-stream", StreamBody::new(events).boxed_unsync())
             }
             (Method::POST, ["say"]) => {
                 let body = Limited::new(body, BUFFER_BYTES).collect().await.ok();
                 let message = body.and_then(|body| serde_json::from_slice(&body.to_bytes()).ok());
-                match message.and_then(|message| locked(&self.audience).receive(message)) {
+                match message.and_then(|message| lock_ignoring_poison(&self.audience).handle_message(message)) {
                     Some(respond) => text_response(StatusCode::OK, &respond),
                     None => text_response(StatusCode::BAD_REQUEST, "That message can't be accepted now."),
                 }
@@ -191,8 +193,8 @@ impl Site {
         }
     }
 
-    fn refusal(&self, code: &str, from: IpAddr) -> Option<Response<Body>> {
-        let mut guesses = locked(&self.guesses);
+    fn refuse_if_bad_access_code(&self, given_code: &str, from: IpAddr) -> Option<Response<Body>> {
+        let mut guesses = lock_ignoring_poison(&self.guesses);
         guesses.retain(|_, (_, since)| since.elapsed() < GUESS_LIMIT.1);
         if guesses.get(&from).is_some_and(|(wrong, _)| wrong.len() >= GUESS_LIMIT.0) {
             return Some(text_response(
@@ -200,12 +202,12 @@ impl Site {
                 "Too many wrong access codes. Try again in a minute.",
             ));
         }
-        if code.eq_ignore_ascii_case(&self.access_code) {
+        if given_code.eq_ignore_ascii_case(&self.access_code) {
             return None;
         }
         // Browsers request icons automatically.
-        if code.len() == self.access_code.len() {
-            guesses.entry(from).or_insert_with(|| (HashSet::new(), Instant::now())).0.insert(code.to_owned());
+        if given_code.len() == self.access_code.len() {
+            guesses.entry(from).or_insert_with(|| (HashSet::new(), Instant::now())).0.insert(given_code.to_owned());
         }
         Some(text_response(
             StatusCode::NOT_FOUND,
@@ -215,14 +217,14 @@ impl Site {
 }
 
 fn text_response(status: StatusCode, text: &str) -> Response<Body> {
-    let mut response = response("text/plain; charset=utf-8", Full::from(text.to_owned()).boxed_unsync());
+    let mut response = response_with_headers("text/plain; charset=utf-8", Full::from(text.to_owned()).boxed_unsync());
     *response.status_mut() = status;
     response
 }
 
-fn response(kind: &'static str, body: Body) -> Response<Body> {
+fn response_with_headers(content_type: &'static str, body: Body) -> Response<Body> {
     let headers = [
-        (header::CONTENT_TYPE, kind),
+        (header::CONTENT_TYPE, content_type),
         (header::CACHE_CONTROL, "no-store"),
         (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
     ];
@@ -240,7 +242,7 @@ mod tests {
     #[tokio::test]
     async fn stalled_viewer_is_dropped() {
         let server = ShareServer::start("127.0.0.1:0").unwrap();
-        (0..200).for_each(|_| server.site.events.add(&"x".repeat(50_000), false));
+        (0..200).for_each(|_| server.site.events.push_event(&"x".repeat(50_000), false));
         let mut viewer = TcpStream::connect(server.at).await.unwrap();
         let request = format!("GET /{}/events/0 HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n", server.site.access_code);
         viewer.write_all(request.as_bytes()).await.unwrap();
@@ -254,8 +256,9 @@ mod tests {
     #[tokio::test]
     async fn access_code_guesses_are_rate_limited() {
         let server = ShareServer::start("127.0.0.1:0").unwrap();
-        let status =
-            |code: &str, from: u8| server.site.refusal(code, [127, 0, 0, from].into()).map(|r| r.status().as_u16());
+        let status = |code: &str, from: u8| {
+            server.site.refuse_if_bad_access_code(code, [127, 0, 0, from].into()).map(|r| r.status().as_u16())
+        };
         (0..GUESS_LIMIT.0).for_each(|_| assert_eq!(status("aaaaaaaa", 1), Some(404)));
         assert_eq!(status(&server.site.access_code, 1), None);
         (1..GUESS_LIMIT.0).for_each(|n| assert_eq!(status(&format!("{n:08}"), 1), Some(404)));

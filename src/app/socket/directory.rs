@@ -13,11 +13,11 @@ use crate::runtime::{Leftover, Owner, owner};
 pub const KIND: &str = "socket";
 
 /// The id and socket of each lab that responds.
-pub fn reachable(dir: &Path) -> Vec<(String, PathBuf)> {
-    sockets(dir).into_iter().filter(|(_, path)| responds(path)).collect()
+pub fn list_reachable_labs(dir: &Path) -> Vec<(String, PathBuf)> {
+    list_lab_sockets(dir).into_iter().filter(|(_, path)| accepts_connections(path)).collect()
 }
 
-fn sockets(dir: &Path) -> Vec<(String, PathBuf)> {
+fn list_lab_sockets(dir: &Path) -> Vec<(String, PathBuf)> {
     let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let named = paths.filter(|path| path.extension().is_some_and(|e| e == EXTENSION));
     let mut found: Vec<(String, PathBuf)> = named
@@ -28,17 +28,17 @@ fn sockets(dir: &Path) -> Vec<(String, PathBuf)> {
     found
 }
 
-fn responds(path: &Path) -> bool {
+fn accepts_connections(path: &Path) -> bool {
     std::os::unix::net::UnixStream::connect(path).is_ok()
 }
 
 /// All sockets. One that doesn't respond may belong to another machine's lab, so it counts as a leftover only if its owner file shows that.
-pub fn leftovers(dir: &Path) -> Vec<Leftover> {
-    let all = sockets(dir).into_iter();
+pub fn list_socket_leftovers(dir: &Path) -> Vec<Leftover> {
+    let all = list_lab_sockets(dir).into_iter();
     let left = all.filter_map(|(lab, path)| {
         let recorded = fs::read_to_string(path.with_extension(OWNER_EXTENSION)).ok();
         let recorded = recorded.and_then(|text| serde_json::from_str::<Owner>(&text).ok());
-        let alive = responds(&path) || recorded.as_ref().is_none_or(owner::alive);
+        let alive = accepts_connections(&path) || recorded.as_ref().is_none_or(owner::is_alive);
         let uid = fs::symlink_metadata(&path).ok()?.uid();
         let owner = Owner { lab: lab.clone(), uid, ..recorded.unwrap_or_else(|| Owner::of_user(uid)) };
         let (kind, id, name) = (KIND.to_owned(), path.to_string_lossy().into_owned(), format!("of lab {lab}"));
@@ -48,19 +48,19 @@ pub fn leftovers(dir: &Path) -> Vec<Leftover> {
 }
 
 /// Removes a socket, unless a lab listens on it again.
-pub fn remove(left: &Leftover) -> io::Result<()> {
-    let path = Path::new(&left.id);
-    if !left.alive && responds(path) {
+pub fn remove_stale_socket(leftover: &Leftover) -> io::Result<()> {
+    let path = Path::new(&leftover.id);
+    if !leftover.alive && accepts_connections(path) {
         return Err(io::Error::other("it is in use again"));
     }
-    remove_all(path)
+    remove_socket_and_its_files(path)
 }
 
-pub(super) fn remove_all(path: &Path) -> io::Result<()> {
+pub(super) fn remove_socket_and_its_files(path: &Path) -> io::Result<()> {
     for extension in [PASSFILE_EXTENSION, OWNER_EXTENSION] {
         drop(fs::remove_file(path.with_extension(extension)));
     }
-    files::remove(path)
+    files::remove_if_exists(path)
 }
 
 #[cfg(test)]
@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn socket_is_leftover_only_if_owner_is_known_dead() {
         let dir = tempfile::tempdir().expect("a directory");
-        let here = owner::current("0000000a");
+        let here = owner::this_process_as_owner("0000000a");
         let gone = Owner { pid: -1, ..here.clone() };
         let elsewhere = Owner { boot_id: "another".to_owned(), machine: "another".to_owned(), ..gone.clone() };
         for (lab, owner) in
@@ -83,12 +83,12 @@ mod tests {
                 fs::write(path.with_extension(OWNER_EXTENSION), super::super::json_line(&owner)).expect("a file");
             }
         }
-        let left = leftovers(dir.path());
+        let left = list_socket_leftovers(dir.path());
         let lab = |left: &Leftover| left.owner.as_ref().map(|owner| owner.lab.clone());
         let gone: Vec<_> = left.iter().filter(|left| !left.alive).filter_map(lab).collect();
         assert_eq!((left.len(), gone), (4, vec!["0000000b".to_owned()]));
         for left in &left {
-            remove(left).expect("removed");
+            remove_stale_socket(left).expect("removed");
         }
         assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), 0);
     }

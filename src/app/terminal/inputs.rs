@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::model::locked;
+use crate::model::lock_ignoring_poison;
 
 /// The reading thread is ready long before this, unless the terminal is gone.
 const READY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -48,22 +48,22 @@ impl InputReader {
     /// Starts reading; resize events are seen from now on. Must be called inside a tokio runtime.
     pub fn start() -> Self {
         // Forget that an earlier terminal was gone: there may be another one now.
-        locked(&UNREAD.typed).retain(io::Result::is_ok);
+        lock_ignoring_poison(&UNREAD.typed).retain(io::Result::is_ok);
         let (stop, runtime) = (CancellationToken::new(), Handle::current());
         let cancel = stop.clone();
         let (ready, is_ready) = std::sync::mpsc::channel();
         thread::spawn(move || {
             let events = EventStream::new();
             let _ = ready.send(());
-            runtime.block_on(read(events, &UNREAD, &cancel));
+            runtime.block_on(read_events_into_queue(events, &UNREAD, &cancel));
         });
         let _ = is_ready.recv_timeout(READY_TIMEOUT);
         Self { _reads: stop.drop_guard() }
     }
 
     /// The next event; None when the terminal can't be read. Cancel safe: nothing is lost.
-    pub async fn next(&mut self) -> Option<InputEvent> {
-        UNREAD.next().await
+    pub async fn next_event(&mut self) -> Option<InputEvent> {
+        UNREAD.next_event().await
     }
 }
 
@@ -74,14 +74,14 @@ struct InputQueue {
 
 impl InputQueue {
     fn push(&self, typed: impl IntoIterator<Item = io::Result<InputEvent>>) {
-        locked(&self.typed).extend(typed);
+        lock_ignoring_poison(&self.typed).extend(typed);
         self.notify.notify_one();
     }
 
     /// None once the terminal is gone, on every call.
-    async fn next(&self) -> Option<InputEvent> {
+    async fn next_event(&self) -> Option<InputEvent> {
         loop {
-            if let mut typed = locked(&self.typed)
+            if let mut typed = lock_ignoring_poison(&self.typed)
                 && !typed.is_empty()
             {
                 // An error stays in the queue for the next call.
@@ -93,7 +93,7 @@ impl InputQueue {
 }
 
 /// Reads until `over` is cancelled or the terminal is gone. A burst in progress is read to its end.
-async fn read(
+async fn read_events_into_queue(
     mut events: impl Stream<Item = io::Result<Event>> + Unpin,
     queue: &InputQueue,
     cancel: &CancellationToken,
@@ -106,7 +106,7 @@ async fn read(
         let mut at = Instant::now();
         // Only a printable key can start a burst.
         while let Ok(event) = &last
-            && printable(event).is_some()
+            && printable_char(event).is_some()
         {
             match timeout(BURST_GAP, events.next()).await {
                 Ok(Some(next)) => together.push(std::mem::replace(&mut last, next)),
@@ -116,7 +116,7 @@ async fn read(
         }
         let gone = last.is_err();
         together.push(last);
-        timing.classify(together, at);
+        timing.classify_as_typed_or_pasted(together, at);
         queue.push(timing.ready.drain(..));
         if gone {
             return;
@@ -134,8 +134,8 @@ struct KeyTiming {
 
 impl KeyTiming {
     /// Takes events that came together: all but perhaps the last are printable keys.
-    fn classify(&mut self, events: Vec<io::Result<Event>>, now: Instant) {
-        let text: String = events.iter().flatten().map_while(printable).collect();
+    fn classify_as_typed_or_pasted(&mut self, events: Vec<io::Result<Event>>, now: Instant) {
+        let text: String = events.iter().flatten().map_while(printable_char).collect();
         let mut events = events.into_iter();
         let soon = |since: Option<Instant>, limit| since.is_some_and(|at| now.saturating_duration_since(at) < limit);
         let mut letters = text.chars();
@@ -161,7 +161,7 @@ impl KeyTiming {
     }
 }
 
-fn printable(event: &Event) -> Option<char> {
+fn printable_char(event: &Event) -> Option<char> {
     let Event::Key(key) = event else { return None };
     if key.kind == KeyEventKind::Release || !(key.modifiers - KeyModifiers::SHIFT).is_empty() {
         return None;
@@ -194,7 +194,7 @@ mod tests {
                     c => KeyCode::Char(c),
                 }))
             });
-            timing.classify(events.collect(), started + Duration::from_millis(*ms));
+            timing.classify_as_typed_or_pasted(events.collect(), started + Duration::from_millis(*ms));
         }
         let describe = |typed: io::Result<InputEvent>| match typed.unwrap() {
             InputEvent::Burst(text) => format!("burst {text:?}"),
@@ -211,7 +211,8 @@ mod tests {
         static QUEUE: InputQueue = InputQueue { typed: Mutex::new(VecDeque::new()), notify: Notify::const_new() };
         let (type_in, typed) = tokio::sync::mpsc::unbounded_channel::<io::Result<Event>>();
         let events = futures_util::stream::unfold(typed, |mut typed| async move { Some((typed.recv().await?, typed)) });
-        let reading = tokio::spawn(async { read(Box::pin(events), &QUEUE, &CancellationToken::new()).await });
+        let reading =
+            tokio::spawn(async { read_events_into_queue(Box::pin(events), &QUEUE, &CancellationToken::new()).await });
         for (code, ms) in [(KeyCode::Esc, 0), (KeyCode::Char('k'), 20), (KeyCode::Char('f'), 300)] {
             tokio::time::sleep(Duration::from_millis(ms)).await;
             type_in.send(Ok(key(code))).expect("it reads");
@@ -219,7 +220,9 @@ mod tests {
         tokio::time::sleep(Duration::from_secs(2)).await;
         let mut received = Vec::new();
         for _ in 0..3 {
-            let InputEvent::Event(Event::Key(key)) = QUEUE.next().await.expect("a key") else { panic!("a burst") };
+            let InputEvent::Event(Event::Key(key)) = QUEUE.next_event().await.expect("a key") else {
+                panic!("a burst")
+            };
             received.push((key.code, key.modifiers));
             // It draws meanwhile.
             tokio::time::sleep(Duration::from_millis(200)).await;
@@ -229,7 +232,7 @@ mod tests {
         assert_eq!(received, [(KeyCode::Esc, none), alt, (KeyCode::Char('f'), none)]);
         drop(type_in);
         for _ in 0..2 {
-            let end = timeout(Duration::from_secs(1), QUEUE.next()).await;
+            let end = timeout(Duration::from_secs(1), QUEUE.next_event()).await;
             assert_eq!(end.expect("every call returns"), None, "the terminal is gone");
         }
         reading.await.expect("it has ended");

@@ -53,22 +53,22 @@ impl Screen {
         }));
         set_up_terminal(&tty).wrap_err("can't set up the terminal")?;
         let terminal = Terminal::new(CrosstermBackend::new(BufWriter::new(tty.clone())))?;
-        let (view, inputs, jobs) = (view(common), InputReader::start(), JobControl::start());
+        let (view, inputs, jobs) = (view_from_options(common), InputReader::start(), JobControl::start());
         let mut screen = Self { view, terminal, tty, inputs, jobs, suspended: false, is_behind: false };
         screen.view.size = screen.size();
         Ok(screen)
     }
 
     /// The user's next input. Cancel safe.
-    pub async fn input(&mut self, ended: &mut ShutdownSignal) -> Result<KeyInput> {
-        signals::until_shutdown(async { Ok(self.next_input().await.ok_or(HANGUP)?) }, ended).await
+    pub async fn next_input_or_shutdown(&mut self, ended: &mut ShutdownSignal) -> Result<KeyInput> {
+        signals::run_until_shutdown(async { Ok(self.next_input().await.ok_or(HANGUP)?) }, ended).await
     }
 
     /// None when the terminal is gone.
     async fn next_input(&mut self) -> Option<KeyInput> {
         loop {
             tokio::select! {
-                typed = self.inputs.next() => match typed? {
+                typed = self.inputs.next_event() => match typed? {
                     InputEvent::Burst(text) => return Some(KeyInput::Burst(text)),
                     InputEvent::Event(event) => {
                         if let Some(input) = keys::from_event(&event) {
@@ -76,24 +76,24 @@ impl Screen {
                         }
                     }
                 },
-                job = self.jobs.next() => match job {
-                    JobEvent::Stop => self.stop().ok()?,
+                job = self.jobs.next_signal() => match job {
+                    JobEvent::Stop => self.suspend_process().ok()?,
                     JobEvent::Continue => {
-                        self.resume().ok()?;
-                        return Some(self.resized());
+                        self.resume_after_suspend().ok()?;
+                        return Some(self.resize_input());
                     }
                 },
-                () = self.tty.idle(), if self.is_behind => {
+                () = self.tty.wait_until_drained(), if self.is_behind => {
                     self.is_behind = false;
-                    return Some(self.resized());
+                    return Some(self.resize_input());
                 }
             }
         }
     }
 
     /// Restores the terminal and stops this process. SIGCONT sets the terminal up again.
-    fn stop(&mut self) -> io::Result<()> {
-        if !suspend::can_resume() {
+    fn suspend_process(&mut self) -> io::Result<()> {
+        if !suspend::shell_can_resume_job() {
             return Ok(());
         }
         self.suspended = true;
@@ -101,11 +101,11 @@ impl Screen {
             &self.tty,
             &format!("replab is stopped: resume it with `fg` or `kill -CONT {}`\r\n", std::process::id()),
         );
-        suspend::stop()
+        suspend::suspend_process()
     }
 
     /// After a stop, another program may have changed the terminal's modes.
-    fn resume(&mut self) -> io::Result<()> {
+    fn resume_after_suspend(&mut self) -> io::Result<()> {
         disable_raw_mode()?;
         set_up_terminal(&self.tty)?;
         self.suspended = false;
@@ -120,7 +120,7 @@ impl Screen {
 
     /// Draws, unless the terminal is restored or hasn't accepted the last frame yet; [`Self::input`] then signals when to draw again.
     pub fn draw(&mut self, render: impl FnOnce(&mut Frame, &View)) -> Result<()> {
-        self.is_behind = !self.tty.is_idle().or(Err(HANGUP))?;
+        self.is_behind = !self.tty.is_output_drained().or(Err(HANGUP))?;
         if !self.suspended && !self.is_behind {
             self.terminal.draw(|frame| render(frame, &self.view)).or(Err(HANGUP))?;
         }
@@ -133,20 +133,20 @@ impl Screen {
     }
 
     /// Passes a key to the lab's view, and handles the intents that need no running lab. Returns any other intent.
-    pub fn key(&mut self, lab: &Lab, input: KeyInput) -> Result<Option<Intent>> {
-        match self.view.key(lab, input) {
+    pub fn handle_key(&mut self, lab: &Lab, input: KeyInput) -> Result<Option<Intent>> {
+        match self.view.handle_input(lab, input) {
             Some(Intent::Redraw) => self.redraw().or(Err(HANGUP))?,
             Some(Intent::Copy(text)) => execute!(self.tty, CopyToClipboard::to_clipboard_from(text))?,
             Some(Intent::Mouse(true)) => execute!(self.tty, EnableMouseCapture)?,
             Some(Intent::Mouse(false)) => execute!(self.tty, DisableMouseCapture)?,
             Some(Intent::Suspend) => {
-                if let Some(why) = suspend::stop_job()? {
-                    self.view.notify(Tone::Warn, why);
+                if let Some(why) = suspend::suspend_process_group()? {
+                    self.view.show_toast(Tone::Warn, why);
                 }
             }
-            Some(Intent::Eject(dir)) => match eject::write_lab(lab, Path::new(&dir)) {
-                Ok(message) => self.view.notify(Tone::Good, message),
-                Err(why) => self.view.notify(Tone::Bad, why),
+            Some(Intent::Eject(dir)) => match eject::eject_lab(lab, Path::new(&dir)) {
+                Ok(message) => self.view.show_toast(Tone::Good, message),
+                Err(why) => self.view.show_toast(Tone::Bad, why),
             },
             other => return Ok(other),
         }
@@ -154,7 +154,7 @@ impl Screen {
     }
 
     /// An input that makes every screen redraw.
-    fn resized(&self) -> KeyInput {
+    fn resize_input(&self) -> KeyInput {
         let (width, height) = self.size();
         KeyInput::Resized(width, height)
     }
@@ -183,11 +183,11 @@ fn restore_terminal(tty: &Tty, message: &str) {
     // The last frame may have been cut off before its colours were reset.
     let plain = SetAttribute(Attribute::Reset);
     drop(queue!(last, plain, DisableBracketedPaste, DisableMouseCapture, LeaveAlternateScreen, Show, Print(message)));
-    tty.finish(&last);
+    tty.write_final_bytes(&last);
     drop(disable_raw_mode());
 }
 
-fn view(common: &GlobalOptions) -> View {
+fn view_from_options(common: &GlobalOptions) -> View {
     let set = |name: &str| std::env::var(name).unwrap_or_default();
     let colours = if common.no_color || !set("NO_COLOR").is_empty() {
         ColourMode::None
@@ -196,6 +196,6 @@ fn view(common: &GlobalOptions) -> View {
     };
     let locale = ["LC_ALL", "LC_CTYPE", "LANG"].map(set).into_iter().find(|v| !v.is_empty()).unwrap_or_default();
     let utf8 = locale.to_ascii_lowercase().replace('-', "").contains("utf8");
-    let shade = common.theme.shade(Shade::of_terminal(&set("COLORFGBG")));
+    let shade = common.theme.shade_or(Shade::of_terminal(&set("COLORFGBG")));
     View { glyphs: Glyphs::of_terminal(&set("TERM"), utf8 && !common.ascii), ..View::new(colours, shade) }
 }

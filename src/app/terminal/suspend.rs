@@ -34,15 +34,15 @@ impl JobControl {
     /// Marks the terminal as owned by a screen. Must be called inside a tokio runtime.
     pub fn start() -> Self {
         SCREEN_ACTIVE.store(true, Ordering::SeqCst);
-        WATCHER.call_once(|| drop(tokio::spawn(stop_without_a_screen())));
+        WATCHER.call_once(|| drop(tokio::spawn(handle_sigtstp_without_screen())));
         Self { stop: SignalListener::new(Signal::TSTP), cont: SignalListener::new(Signal::CONT) }
     }
 
     /// The next signal. Cancel safe.
-    pub async fn next(&mut self) -> JobEvent {
+    pub async fn next_signal(&mut self) -> JobEvent {
         tokio::select! {
-            () = self.stop.next() => JobEvent::Stop,
-            () = self.cont.next() => JobEvent::Continue,
+            () = self.stop.wait_for_signal() => JobEvent::Stop,
+            () = self.cont.wait_for_signal() => JobEvent::Continue,
         }
     }
 }
@@ -54,19 +54,19 @@ impl Drop for JobControl {
 }
 
 /// Once tokio listens to SIGTSTP, the signal no longer stops the process by default, not even between two screens.
-async fn stop_without_a_screen() {
+async fn handle_sigtstp_without_screen() {
     let mut signal = SignalListener::new(Signal::TSTP);
     loop {
-        signal.next().await;
+        signal.wait_for_signal().await;
         if !SCREEN_ACTIVE.load(Ordering::SeqCst) {
-            drop(stop());
+            drop(suspend_process());
         }
     }
 }
 
 /// Stops the whole job as Ctrl-Z does, including a program that started this one in it (`cargo run`). Returns why it can't, if so.
-pub fn stop_job() -> io::Result<Option<&'static str>> {
-    if !can_resume() {
+pub fn suspend_process_group() -> io::Result<Option<&'static str>> {
+    if !shell_can_resume_job() {
         return Ok(Some("replab can't be suspended here: there is no parent shell to resume it"));
     }
     kill_current_process_group(Signal::TSTP)?;
@@ -74,21 +74,21 @@ pub fn stop_job() -> io::Result<Option<&'static str>> {
 }
 
 /// Stops this process until SIGCONT. If no shell could resume it, returns immediately, like a program that doesn't handle SIGTSTP.
-pub fn stop() -> io::Result<()> {
-    if can_resume() { Ok(kill_process(getpid(), Signal::STOP)?) } else { Ok(()) }
+pub fn suspend_process() -> io::Result<()> {
+    if shell_can_resume_job() { Ok(kill_process(getpid(), Signal::STOP)?) } else { Ok(()) }
 }
 
 /// Whether a shell could continue this job: a parent of it is in the same session and in another job. POSIX calls a process group without one
 /// orphaned: that of `xterm -e replab`, or of the first process of a container. Only this process's own ancestors are checked.
-pub fn can_resume() -> bool {
-    Parentage::own().is_none_or(|me| has_a_shell(me, Parentage::of))
+pub fn shell_can_resume_job() -> bool {
+    Parentage::of_current_process().is_none_or(|me| has_job_control_ancestor(me, Parentage::of_pid))
 }
 
 /// An ancestor that can't be seen counts as a shell.
-fn has_a_shell(me: Parentage, of: impl Fn(i32) -> Option<Parentage>) -> bool {
+fn has_job_control_ancestor(me: Parentage, parentage_of: impl Fn(i32) -> Option<Parentage>) -> bool {
     let mut parent = me.parent;
     while parent != Some(0) {
-        let Some(one) = parent.and_then(&of) else { return true };
+        let Some(one) = parent.and_then(&parentage_of) else { return true };
         if one.session != me.session {
             return false;
         }
@@ -110,26 +110,26 @@ struct Parentage {
 
 impl Parentage {
     #[cfg(target_os = "linux")]
-    fn own() -> Option<Self> {
-        Self::of(getpid().as_raw_pid())
+    fn of_current_process() -> Option<Self> {
+        Self::of_pid(getpid().as_raw_pid())
     }
 
     /// From `/proc`, not by `getsid`: rustix 1.1 treats a result of 0 as a process id, which ends the program.
     #[cfg(target_os = "linux")]
-    fn of(pid: i32) -> Option<Self> {
+    fn of_pid(pid: i32) -> Option<Self> {
         let stat = ProcStat::parse(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)?;
         Some(Self { parent: Some(stat.parent), group: stat.group, session: stat.session })
     }
 
     #[cfg(not(target_os = "linux"))]
-    fn own() -> Option<Self> {
+    fn of_current_process() -> Option<Self> {
         let parent = rustix::process::getppid().map_or(0, rustix::process::Pid::as_raw_pid);
-        Some(Self { parent: Some(parent), ..Self::of(getpid().as_raw_pid())? })
+        Some(Self { parent: Some(parent), ..Self::of_pid(getpid().as_raw_pid())? })
     }
 
     /// The parent of another process can't be read here.
     #[cfg(not(target_os = "linux"))]
-    fn of(pid: i32) -> Option<Self> {
+    fn of_pid(pid: i32) -> Option<Self> {
         let pid = rustix::process::Pid::from_raw(pid);
         let (group, session) = (rustix::process::getpgid(pid).ok()?, rustix::process::getsid(pid).ok()?);
         Some(Self { parent: None, group: group.as_raw_pid(), session: session.as_raw_pid() })
@@ -159,7 +159,7 @@ mod tests {
             let parentage = |(parent, group, session)| Parentage { parent: Some(parent), group, session };
             let of =
                 |pid| [(8, eight), (7, seven)].into_iter().find(|(id, _)| *id == pid).map(|(_, one)| parentage(one));
-            assert_eq!(has_a_shell(parentage(me), of), continued, "{me:?} {eight:?} {seven:?}");
+            assert_eq!(has_job_control_ancestor(parentage(me), of), continued, "{me:?} {eight:?} {seven:?}");
         }
     }
 }

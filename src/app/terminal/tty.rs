@@ -15,7 +15,7 @@ use rustix::fs::OFlags;
 use rustix::termios::{QueueSelector, tcflush, tcgetpgrp, ttyname};
 use tokio::sync::Notify;
 
-use crate::model::locked;
+use crate::model::lock_ignoring_poison;
 
 /// Time for a terminal to accept the last output.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -47,32 +47,32 @@ impl Tty {
     /// Opens the terminal of standard output.
     pub fn open() -> io::Result<Self> {
         let (queue, changed, written) = (Mutex::default(), Condvar::new(), Notify::new());
-        let shared = Arc::new(TtyShared { file: open()?, queue, changed, written });
+        let shared = Arc::new(TtyShared { file: reopen_terminal_nonblocking()?, queue, changed, written });
         let writer = Arc::clone(&shared);
         thread::Builder::new().name("terminal".to_owned()).spawn(move || writer.write_until_closed())?;
         Ok(Self(shared))
     }
 
     /// Whether the terminal has accepted everything; an error if it is gone.
-    pub fn is_idle(&self) -> io::Result<bool> {
-        let queue = locked(&self.0.queue);
+    pub fn is_output_drained(&self) -> io::Result<bool> {
+        let queue = lock_ignoring_poison(&self.0.queue);
         queue.error.map_or(Ok(queue.bytes.is_empty()), |kind| Err(kind.into()))
     }
 
     /// Waits until the terminal has accepted everything, or is gone.
-    pub async fn idle(&self) {
-        while matches!(self.is_idle(), Ok(false)) {
+    pub async fn wait_until_drained(&self) {
+        while matches!(self.is_output_drained(), Ok(false)) {
             self.0.written.notified().await;
         }
     }
 
     /// Writes `last` and waits for it. If the terminal doesn't read, older output is dropped to free buffer space.
-    pub fn finish(&self, last: &[u8]) {
+    pub fn write_final_bytes(&self, last: &[u8]) {
         self.0.enqueue(last);
         if self.0.drain_with_timeout() {
             return;
         }
-        locked(&self.0.queue).bytes.clear();
+        lock_ignoring_poison(&self.0.queue).bytes.clear();
         let _ = tcflush(&self.0.file, QueueSelector::OFlush);
         self.0.enqueue(last);
         self.0.drain_with_timeout();
@@ -80,12 +80,12 @@ impl Tty {
 
     /// Ends the thread. Later output is dropped.
     pub fn close(&self) {
-        locked(&self.0.queue).closed = true;
+        lock_ignoring_poison(&self.0.queue).closed = true;
         self.0.changed.notify_all();
     }
 }
 
-/// Never fails: [`Tty::is_idle`] reports that the terminal is gone.
+/// Never fails: [`Tty::is_output_drained`] reports that the terminal is gone.
 impl Write for Tty {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.enqueue(bytes);
@@ -99,7 +99,7 @@ impl Write for Tty {
 
 impl TtyShared {
     fn enqueue(&self, bytes: &[u8]) {
-        let mut queue = locked(&self.queue);
+        let mut queue = lock_ignoring_poison(&self.queue);
         if queue.error.is_none() && !queue.closed {
             queue.bytes.extend_from_slice(bytes);
             self.changed.notify_all();
@@ -108,12 +108,12 @@ impl TtyShared {
 
     fn drain_with_timeout(&self) -> bool {
         let waits = |queue: &mut OutputQueue| !queue.bytes.is_empty();
-        let waited = self.changed.wait_timeout_while(locked(&self.queue), DRAIN_TIMEOUT, waits);
+        let waited = self.changed.wait_timeout_while(lock_ignoring_poison(&self.queue), DRAIN_TIMEOUT, waits);
         waited.unwrap_or_else(PoisonError::into_inner).0.bytes.is_empty()
     }
 
     fn write_until_closed(&self) {
-        let mut queue = locked(&self.queue);
+        let mut queue = lock_ignoring_poison(&self.queue);
         while !queue.closed {
             if queue.bytes.is_empty() {
                 queue = self.changed.wait(queue).unwrap_or_else(PoisonError::into_inner);
@@ -125,7 +125,7 @@ impl TtyShared {
                 Err(err) if err.kind() == io::ErrorKind::WouldBlock => {
                     drop(queue);
                     let _ = poll(&mut [PollFd::new(&self.file, PollFlags::OUT)], Some(&RETRY_INTERVAL));
-                    queue = locked(&self.queue);
+                    queue = lock_ignoring_poison(&self.queue);
                 }
                 Err(err) => {
                     queue.error = Some(err.kind());
@@ -141,7 +141,7 @@ impl TtyShared {
 }
 
 /// Some CI systems have a terminal of 0 by 0. So does Docker before 23, but it sets the size shortly after the program starts.
-pub fn has_size() -> bool {
+pub fn terminal_has_nonzero_size() -> bool {
     for _ in 0..20 {
         if crossterm::terminal::size().is_ok_and(|(width, height)| width > 0 && height > 0) {
             return true;
@@ -152,7 +152,7 @@ pub fn has_size() -> bool {
 }
 
 /// Reopens the terminal: non-blocking mode on the inherited descriptor would affect the shell too. If that fails, writes block.
-fn open() -> io::Result<File> {
+fn reopen_terminal_nonblocking() -> io::Result<File> {
     let stdout = io::stdout();
     let named = ttyname(&stdout, Vec::new()).ok().map(|name| OsString::from_vec(name.into_bytes()));
     // After `su` the name may belong to another user.

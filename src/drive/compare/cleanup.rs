@@ -1,43 +1,47 @@
 //! Reverts a comparison's temporary changes, even if the comparison failed.
 
-use crate::drive::compare::query_local;
+use crate::drive::compare::query_with_local_commit;
 use crate::drive::{Context, Result, link};
 use crate::model::work::comparison::{BenchTarget, ComparisonSubject};
-use crate::model::{NodeName, locked};
+use crate::model::{NodeName, lock_ignoring_poison};
 use crate::pg::sql::compare;
 use crate::runtime::Power;
 
 /// Undoes, on a primary that has started, what a comparison left there when the server died.
-pub async fn undo_on(lab: &Context<impl Power>, node: &NodeName) {
-    let is_its = locked(&lab.comparison).as_ref().is_some_and(|(_, bench)| bench.primary == *node);
-    if is_its && let Err(why) = undo(lab).await {
+pub async fn undo_comparison_after_restart(lab: &Context<impl Power>, node: &NodeName) {
+    let is_its = lock_ignoring_poison(&lab.comparison).as_ref().is_some_and(|(_, bench)| bench.primary == *node);
+    if is_its && let Err(why) = undo_pending_comparison(lab).await {
         tracing::warn!(%why, "could not revert the comparison's changes");
     }
 }
 
 /// Undoes what a comparison has changed: links, CPU limits, the rule, the table. While the primary is down this waits until it starts.
-pub async fn undo(lab: &Context<impl Power>) -> Result<()> {
-    let Some((subject, bench)) = locked(&lab.comparison).take() else { return Ok(()) };
-    let done = undo_all(lab, subject, &bench).await;
+pub async fn undo_pending_comparison(lab: &Context<impl Power>) -> Result<()> {
+    let Some((subject, bench)) = lock_ignoring_poison(&lab.comparison).take() else { return Ok(()) };
+    let done = revert_comparison_changes(lab, subject, &bench).await;
     if done.is_err() && !lab.runtime.is_up(&bench.primary).await.unwrap_or(true) {
-        *locked(&lab.comparison) = Some((subject, bench));
+        *lock_ignoring_poison(&lab.comparison) = Some((subject, bench));
     }
     done
 }
 
-async fn undo_all(lab: &Context<impl Power>, subject: ComparisonSubject, bench: &BenchTarget) -> Result<()> {
+async fn revert_comparison_changes(
+    lab: &Context<impl Power>,
+    subject: ComparisonSubject,
+    bench: &BenchTarget,
+) -> Result<()> {
     for standby in &bench.standbys {
-        link::sever(lab, standby, &bench.primary, false);
+        link::set_link_severed(lab, standby, &bench.primary, false);
     }
     if subject == ComparisonSubject::Reads {
         for node in std::iter::once(&bench.primary).chain(&bench.standbys) {
             // A removed node has no CPU limit to reset.
-            drop(lab.runtime.limit_cpu(node, None).await);
+            drop(lab.runtime.try_limit_cpu(node, None).await);
         }
     }
     if subject == ComparisonSubject::Rules {
-        lab.control(&bench.primary)?.set_rule(&bench.rule).await?;
+        lab.control_connection(&bench.primary)?.set_sync_standby_names(&bench.rule).await?;
         lab.sample_node(&bench.primary).await;
     }
-    query_local(lab, &bench.primary, &[compare::DROP]).await.map(drop)
+    query_with_local_commit(lab, &bench.primary, &[compare::DROP]).await.map(drop)
 }

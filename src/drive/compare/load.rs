@@ -8,7 +8,7 @@ use futures_util::future::try_join_all;
 use tokio::time::sleep;
 
 use crate::drive::Result;
-use crate::model::locked;
+use crate::model::lock_ignoring_poison;
 use crate::pg::driver::{Driver, Statement};
 use crate::pg::secret::Secret;
 use crate::pg::sql::compare;
@@ -47,30 +47,30 @@ impl BenchClient {
     pub async fn open(
         address: SocketAddr,
         password: &Secret,
-        level: &str,
+        commit_level: &str,
         job: BenchStatement,
         number: i32,
     ) -> Result<Self> {
-        let driver = Driver::connect(address, password, level).await?;
+        let driver = Driver::connect(address, password, commit_level).await?;
         let statement = driver.prepare(job.text).await?;
         Ok(Self { number, driver, statement, job, latencies: Mutex::default() })
     }
 
     /// Runs the statement once; the number of rows that it returned or changed.
     pub async fn run_once(&self) -> Result<u64> {
-        let numbers = (self.job.params)(self.number, self.completed() + 1);
+        let numbers = (self.job.params)(self.number, self.last_completed_run() + 1);
         let started = Instant::now();
         let rows = self.driver.execute(&self.statement, numbers).await?;
-        locked(&self.latencies).push(started.elapsed());
+        lock_ignoring_poison(&self.latencies).push(started.elapsed());
         Ok(rows)
     }
 
     /// The last run that completed; 0 before the first.
-    pub fn completed(&self) -> i32 {
-        locked(&self.latencies).len() as i32
+    pub fn last_completed_run(&self) -> i32 {
+        lock_ignoring_poison(&self.latencies).len() as i32
     }
 
-    async fn repeat(&self) -> Result<()> {
+    async fn run_until_error(&self) -> Result<()> {
         loop {
             self.run_once().await?;
         }
@@ -83,12 +83,17 @@ pub async fn run_load(clients: &[BenchClient], length: Duration) -> Result<LoadM
 }
 
 /// Like [`run_load`], but calls `end` before any further response is read.
-pub async fn run_load_then(clients: &[BenchClient], length: Duration, end: impl FnOnce()) -> Result<LoadMetrics> {
+pub async fn run_load_then(
+    clients: &[BenchClient],
+    length: Duration,
+    on_time_up: impl FnOnce(),
+) -> Result<LoadMetrics> {
     tokio::select! {
-        Err(why) = try_join_all(clients.iter().map(BenchClient::repeat)) => return Err(why),
-        () = sleep(length) => end(),
+        Err(why) = try_join_all(clients.iter().map(BenchClient::run_until_error)) => return Err(why),
+        () = sleep(length) => on_time_up(),
     }
-    let mut took: Vec<Duration> = clients.iter().flat_map(|client| locked(&client.latencies).clone()).collect();
+    let mut took: Vec<Duration> =
+        clients.iter().flat_map(|client| lock_ignoring_poison(&client.latencies).clone()).collect();
     took.sort_unstable();
     let ms = |percent: usize| took.get(took.len() * percent / 100).map_or(f64::NAN, |time| time.as_secs_f64() * 1e3);
     Ok(LoadMetrics { per_second: took.len() as f64 / length.as_secs_f64(), median: ms(50), p99: ms(99) })

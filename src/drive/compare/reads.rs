@@ -20,21 +20,21 @@ const CASES: [(&str, &str); 3] =
 
 const READ: BenchStatement = BenchStatement { text: compare::READ, params: |_, run| [run % 7, 0] };
 
-pub async fn measure(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
+pub async fn measure_read_scaling(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
     let (lab, bench) = (comparing.lab, comparing.bench);
-    comparing.run(&bench.primary, compare::FILL).await?;
+    comparing.run_and_show_sql(&bench.primary, compare::FILL).await?;
     comparing.wait_for_catch_up().await?;
     let servers: Vec<NodeName> =
         std::iter::once(&bench.primary).chain(&bench.standbys).take(CASES.len()).cloned().collect();
     let mut shared = true;
     for server in &servers {
-        shared &= lab.runtime.limit_cpu(server, Some(CPU_LIMIT_MILLICORES)).await?;
+        shared &= lab.runtime.try_limit_cpu(server, Some(CPU_LIMIT_MILLICORES)).await?;
     }
-    comparing.note(notes(shared));
+    comparing.add_note(cpu_limit_note(shared));
     for (count, (name, label)) in CASES.into_iter().enumerate().take(servers.len()) {
-        let readers = clients(comparing, &servers[..=count], READERS, READ).await?;
+        let readers = connect_clients_round_robin(comparing, &servers[..=count], READERS, READ).await?;
         let read = run_load(&readers, DURATION).await?;
-        let writers = clients(comparing, &servers[..1], WRITERS, WRITE).await?;
+        let writers = connect_clients_round_robin(comparing, &servers[..1], WRITERS, WRITE).await?;
         let written = run_load(&writers, DURATION / 2).await?;
         let alone = comparing
             .results
@@ -49,13 +49,13 @@ pub async fn measure(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()
             (ComparisonColumn::Median, read.median),
             (ComparisonColumn::Slowest, read.p99),
         ];
-        comparing.add(name, label, metrics).await?;
+        comparing.add_case_result(name, label, metrics).await?;
     }
     Ok(())
 }
 
-fn notes(shared: bool) -> String {
-    let limit = if shared {
+fn cpu_limit_note(has_cpu_limits: bool) -> String {
+    let limit = if has_cpu_limits {
         format!("Limit: {} % of one processor for each server.", CPU_LIMIT_MILLICORES / 10)
     } else {
         "The servers have no limit of their own and share all processors, so more servers help little here.".to_owned()
@@ -65,7 +65,7 @@ fn notes(shared: bool) -> String {
     )
 }
 
-async fn clients(
+async fn connect_clients_round_robin(
     comparing: &ComparisonRun<'_, impl Power>,
     servers: &[NodeName],
     count: i32,
@@ -73,7 +73,7 @@ async fn clients(
 ) -> Result<Vec<BenchClient>> {
     let mut clients = Vec::new();
     for (number, server) in (1..=count).zip(servers.iter().cycle()) {
-        clients.push(comparing.client(server, "local", job, number).await?);
+        clients.push(comparing.connect_bench_client(server, "local", job, number).await?);
     }
     Ok(clients)
 }

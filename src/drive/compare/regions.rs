@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use crate::drive::compare::load::{BenchClient, READ_BACK, WRITE, run_load};
-use crate::drive::compare::{ComparisonRun, query_local};
+use crate::drive::compare::{ComparisonRun, query_with_local_commit};
 use crate::drive::{Context, Result};
 use crate::model::NodeName;
 use crate::model::network::regions::Regions;
@@ -28,29 +28,29 @@ struct RegionServer {
     is_primary: bool,
 }
 
-pub async fn measure(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
-    let regions = comparing.lab.conditions().regions.clone();
-    let servers = servers(comparing.lab, &regions).await;
+pub async fn run_region_comparison(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
+    let regions = comparing.lab.network_conditions().regions.clone();
+    let servers = list_region_servers(comparing.lab, &regions).await;
     // The primaries of other groups have no table yet.
     let others: Vec<&RegionServer> =
         servers.iter().filter(|one| one.is_primary && one.name != comparing.bench.primary).collect();
     for server in &others {
-        comparing.run(&server.name, compare::CREATE).await?;
+        comparing.run_and_show_sql(&server.name, compare::CREATE).await?;
     }
-    comparing.note("Clients write to the nearest primary and read from the nearest server. Abroad: from the nearest server of another region.");
-    comparing.note("Behind: how late the region sees a write of another region. At risk: writes younger than this have not reached any other region.");
+    comparing.add_note("Clients write to the nearest primary and read from the nearest server. Abroad: from the nearest server of another region.");
+    comparing.add_note("Behind: how late the region sees a write of another region. At risk: writes younger than this have not reached any other region.");
     let mut done = measure_regions(comparing, &regions, &servers).await;
     for server in &others {
-        done = done.and(query_local(comparing.lab, &server.name, &[compare::DROP]).await.map(drop));
+        done = done.and(query_with_local_commit(comparing.lab, &server.name, &[compare::DROP]).await.map(drop));
     }
     done
 }
 
-async fn servers(lab: &Context<impl Power>, regions: &Regions) -> Vec<RegionServer> {
+async fn list_region_servers(lab: &Context<impl Power>, regions: &Regions) -> Vec<RegionServer> {
     let mut found = Vec::new();
-    for region in regions.all() {
+    for region in regions.region_names() {
         for name in regions.nodes_in(region) {
-            let Ok(control) = lab.control(name) else { continue };
+            let Ok(control) = lab.control_connection(name) else { continue };
             let Ok(recovers) = control.is_in_recovery().await else { continue };
             found.push(RegionServer { name: name.clone(), region: region.clone(), control, is_primary: !recovers });
         }
@@ -63,10 +63,10 @@ async fn measure_regions(
     regions: &Regions,
     servers: &[RegionServer],
 ) -> Result<()> {
-    for (n, region) in regions.all().into_iter().enumerate() {
+    for (n, region) in regions.region_names().into_iter().enumerate() {
         let nearest = |fits: &dyn Fn(&RegionServer) -> bool| {
             let all = servers.iter().filter(|server| fits(server));
-            all.min_by_key(|server| regions.between_regions_us(region, &server.region))
+            all.min_by_key(|server| regions.region_round_trip_us(region, &server.region))
         };
         let number = n as i32 + 1;
         let mut metrics = Vec::new();
@@ -76,33 +76,33 @@ async fn measure_regions(
             (ComparisonColumn::Abroad, nearest(&|server| server.region != *region), READ_BACK),
         ] {
             let Some(server) = server else { continue };
-            let link = comparing.link_to(&server.name).await?;
+            let link = comparing.start_relay_to(&server.name).await?;
             let client =
                 BenchClient::open(link.relay.address(), &comparing.lab.passwords.lesson, "on", job, number).await?;
-            link.set_round_trip(regions.between_regions_us(region, &server.region));
+            link.set_round_trip(regions.region_round_trip_us(region, &server.region));
             metrics.push((column, run_load(&[client], DURATION).await?.median));
         }
         let (here, abroad): (Vec<&RegionServer>, Vec<&RegionServer>) =
             servers.iter().partition(|server| server.region == *region);
         if let Some(source) = abroad.iter().find(|server| server.is_primary) {
-            metrics.extend(arrival_ms(source, &here).await?.map(|ms| (ComparisonColumn::Behind, ms)));
+            metrics.extend(measure_write_arrival_ms(source, &here).await?.map(|ms| (ComparisonColumn::Behind, ms)));
         }
         let risk = match here.iter().find(|server| server.is_primary) {
-            Some(own) => arrival_ms(own, &abroad).await?,
+            Some(own) => measure_write_arrival_ms(own, &abroad).await?,
             None => Some(0.0),
         };
         metrics.extend(risk.map(|ms| (ComparisonColumn::AtRisk, ms)));
-        comparing.add(region.as_str(), region.as_str(), metrics).await?;
+        comparing.add_case_result(region.as_str(), region.as_str(), metrics).await?;
     }
     Ok(())
 }
 
 /// Milliseconds until the first of these servers has a write made on the source now; None on timeout.
-async fn arrival_ms(source: &RegionServer, to: &[&RegionServer]) -> Result<Option<f64>> {
-    let mark = source.control.write_marker(&source.name).await?;
+async fn measure_write_arrival_ms(source: &RegionServer, to: &[&RegionServer]) -> Result<Option<f64>> {
+    let mark = source.control.write_catch_up_token(&source.name).await?;
     let started = Instant::now();
     while started.elapsed() < ARRIVAL_TIMEOUT {
-        let checks = join_all(to.iter().map(|server| server.control.has_marker(&source.name, &mark))).await;
+        let checks = join_all(to.iter().map(|server| server.control.has_catch_up_token(&source.name, &mark))).await;
         if checks.into_iter().any(|has| has.is_ok_and(|has| has)) {
             return Ok(Some(started.elapsed().as_secs_f64() * 1e3));
         }

@@ -1,7 +1,7 @@
 //! The cost and durability of each synchronous rule, and of logical replication to other primaries, if any.
 
 use crate::drive::compare::trial::{self, Replica};
-use crate::drive::compare::{ComparisonRun, query_local};
+use crate::drive::compare::{ComparisonRun, query_with_local_commit};
 use crate::drive::{Context, Failure, Result, link, rule};
 use crate::model::NodeName;
 use crate::model::primaries::subscriptions::ResolvedSubscription;
@@ -42,21 +42,21 @@ const CANDIDATES: [RuleCandidate; 7] = [
 ];
 const FIRST_1: Option<&str> = Some("FIRST 1");
 
-pub async fn measure(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
+pub async fn run_sync_rule_comparison(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
     let ComparisonRun { lab, bench, .. } = *comparing;
-    query_local(lab, &bench.primary, &[compare::INDEX]).await?;
-    let peers = peers(lab, &bench.primary).await;
-    comparing.note(
+    query_with_local_commit(lab, &bench.primary, &[compare::INDEX]).await?;
+    let peers = find_subscribing_primaries(lab, &bench.primary).await;
+    comparing.add_note(
         "4 clients write. Then all standbys are cut off at once. Lost: acknowledged writes that no standby has. Without a rule a 0 is luck: no commit waited.",
     );
     if let Some(first) = bench.standbys.first() {
-        comparing.note(format!("Unseen: of 100 writes, those that {first} does not show right after the commit. 1 down: commits a second while {first} is gone, and the primary knows it."));
+        comparing.add_note(format!("Unseen: of 100 writes, those that {first} does not show right after the commit. 1 down: commits a second while {first} is gone, and the primary knows it."));
     }
     if let Some(peer) = peers.first() {
-        comparing.note(format!("Other primaries: no rule, and {} in place of a standby.", peer.node));
+        comparing.add_note(format!("Other primaries: no rule, and {} in place of a standby.", peer.node));
     }
     measure_rules(comparing).await?;
-    if peers.is_empty() { Ok(()) } else { measure_peers(comparing, &peers).await }
+    if peers.is_empty() { Ok(()) } else { measure_with_subscribers(comparing, &peers).await }
 }
 
 async fn measure_rules(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
@@ -67,18 +67,18 @@ async fn measure_rules(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<
     for (n, choice) in CANDIDATES.iter().enumerate().filter(|(_, choice)| choice.min_standbys <= names.len()) {
         let rule = choice.rule.map_or(String::new(), |rule| format!("{rule} ({})", names.join(", ")));
         let rule = SyncRule::from_setting(&rule).ok_or_else(|| Failure(format!("no rule: {rule}")))?;
-        rule::apply(comparing.op, primary, &rule, true).await?;
-        let metrics = trial::run(comparing, &replicas, n, choice.level).await?;
-        comparing.add(choice.name, choice.label, metrics).await?;
+        rule::apply_sync_rule(comparing.op, primary, &rule, true).await?;
+        let metrics = trial::measure_sync_rule(comparing, &replicas, n, choice.level).await?;
+        comparing.add_case_result(choice.name, choice.label, metrics).await?;
     }
     Ok(())
 }
 
 /// The primaries of other groups that subscribe to this one, with their subscriptions. Those that don't answer are left out.
-async fn peers(lab: &Context<impl Power>, primary: &NodeName) -> Vec<Replica> {
+async fn find_subscribing_primaries(lab: &Context<impl Power>, primary: &NodeName) -> Vec<Replica> {
     let mut found = Vec::new();
     for ResolvedSubscription { plan, subscriber, .. } in lab.subscriptions.published_by(primary) {
-        if let Ok(control) = lab.control(&subscriber)
+        if let Ok(control) = lab.control_connection(&subscriber)
             && control.is_in_recovery().await.is_ok()
         {
             found.push(Replica { node: subscriber, sender: plan.name() });
@@ -88,27 +88,30 @@ async fn peers(lab: &Context<impl Power>, primary: &NodeName) -> Vec<Replica> {
 }
 
 /// Measures without a rule, while the other primaries have the table, too.
-async fn measure_peers(comparing: &mut ComparisonRun<'_, impl Power>, peers: &[Replica]) -> Result<()> {
+async fn measure_with_subscribers(comparing: &mut ComparisonRun<'_, impl Power>, peers: &[Replica]) -> Result<()> {
     let (lab, primary) = (comparing.lab, &comparing.bench.primary);
-    lab.control(primary)?.set_rule("").await?;
+    lab.control_connection(primary)?.set_sync_standby_names("").await?;
     let done = async {
         for peer in peers {
-            query_local(lab, &peer.node, &[compare::CREATE, compare::INDEX]).await?;
+            query_with_local_commit(lab, &peer.node, &[compare::CREATE, compare::INDEX]).await?;
         }
-        query_local(lab, primary, &[compare::SHARE]).await?;
+        query_with_local_commit(lab, primary, &[compare::SHARE]).await?;
         for peer in peers {
-            query_local(lab, &peer.node, &[&tables::refresh(&peer.sender)]).await?;
+            query_with_local_commit(lab, &peer.node, &[&tables::refresh_publication(&peer.sender)]).await?;
         }
-        trial::run(comparing, peers, CANDIDATES.len(), "on").await
+        trial::measure_sync_rule(comparing, peers, CANDIDATES.len(), "on").await
     };
     let done = done.await;
     // Every server is cleaned up, even if another one fails.
-    let mut undone = query_local(lab, primary, &[compare::UNSHARE]).await;
+    let mut undone = query_with_local_commit(lab, primary, &[compare::UNSHARE]).await;
     for peer in peers {
-        link::sever(lab, &peer.node, primary, false);
-        undone = undone.and(query_local(lab, &peer.node, &[&tables::refresh(&peer.sender), compare::DROP]).await);
+        link::set_link_severed(lab, &peer.node, primary, false);
+        undone = undone.and(
+            query_with_local_commit(lab, &peer.node, &[&tables::refresh_publication(&peer.sender), compare::DROP])
+                .await,
+        );
     }
     let metrics = done?;
     undone?;
-    comparing.add("other_primaries", "other primaries", metrics).await
+    comparing.add_case_result("other_primaries", "other primaries", metrics).await
 }

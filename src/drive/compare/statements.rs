@@ -23,21 +23,21 @@ struct MethodMeasurement {
     bytes: u64,
 }
 
-pub async fn measure(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
-    comparing.note("Each method has its own connection. Commits wait for no standby. Expected: round trips × 80 ms, plus the time on the server's own machine.");
+pub async fn run_statement_comparison(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
+    comparing.add_note("Each method has its own connection. Commits wait for no standby. Expected: round trips × 80 ms, plus the time on the server's own machine.");
     let [near, mid, far] = LINKS.map(|(ms, _)| ms * 1_000);
-    let mut all = vec![measure_sequentially(comparing, near).await?];
-    show_methods(comparing, &all).await?;
+    let mut all = vec![measure_each_technique(comparing, near).await?];
+    show_technique_results(comparing, &all).await?;
     // Over the longer links they mostly wait, so they can run at once without disturbing each other.
     let (mid, far) = tokio::try_join!(
-        measure_sequentially(comparing, mid),
+        measure_each_technique(comparing, mid),
         try_join_all(TECHNIQUES.map(|(method, ..)| measure_method(comparing, method, far)))
     )?;
     all.extend([mid, far]);
-    show_methods(comparing, &all).await
+    show_technique_results(comparing, &all).await
 }
 
-async fn measure_sequentially(
+async fn measure_each_technique(
     comparing: &ComparisonRun<'_, impl Power>,
     round_trip_us: u64,
 ) -> Result<Vec<MethodMeasurement>> {
@@ -48,22 +48,29 @@ async fn measure_sequentially(
     Ok(taken)
 }
 
-async fn show_methods(comparing: &mut ComparisonRun<'_, impl Power>, all: &[Vec<MethodMeasurement>]) -> Result<()> {
+async fn show_technique_results(
+    comparing: &mut ComparisonRun<'_, impl Power>,
+    measurements_by_link: &[Vec<MethodMeasurement>],
+) -> Result<()> {
     comparing.results.cases.clear();
     for (n, (_, name, label)) in TECHNIQUES.into_iter().enumerate() {
-        comparing.add(name, label, method_metrics(all, n)).await?;
+        comparing.add_case_result(name, label, method_metrics(measurements_by_link, n)).await?;
     }
     Ok(())
 }
 
 /// The metrics of one method, over the links that are measured. The counts are those of the first link: they are the same over all.
-fn method_metrics(all: &[Vec<MethodMeasurement>], method: usize) -> Vec<(ComparisonColumn, f64)> {
+fn method_metrics(
+    measurements_by_link: &[Vec<MethodMeasurement>],
+    technique_index: usize,
+) -> Vec<(ComparisonColumn, f64)> {
     let ms = |taken: &MethodMeasurement| taken.time.as_secs_f64() * 1e3;
-    let first = &all[0][method];
-    let mut times = all.iter().zip(LINKS).map(|(taken, (_, column))| (column, ms(&taken[method]))).rev();
+    let first = &measurements_by_link[0][technique_index];
+    let mut times =
+        measurements_by_link.iter().zip(LINKS).map(|(taken, (_, column))| (column, ms(&taken[technique_index]))).rev();
     let mut metrics: Vec<(ComparisonColumn, f64)> = times.next().into_iter().collect();
     metrics.push((ComparisonColumn::Trips, first.trips as f64));
-    if all.len() == LINKS.len() {
+    if measurements_by_link.len() == LINKS.len() {
         metrics.push((ComparisonColumn::Expected, first.trips as f64 * LINKS[2].0 as f64 + ms(first)));
     }
     metrics.extend(times);
@@ -77,7 +84,7 @@ async fn measure_method(
     method: Technique,
     round_trip_us: u64,
 ) -> Result<MethodMeasurement> {
-    let link = comparing.link_to(&comparing.bench.primary).await?;
+    let link = comparing.start_relay_to(&comparing.bench.primary).await?;
     let driver = Driver::connect(link.relay.address(), &comparing.lab.passwords.lesson, "local").await?;
     link.set_round_trip(round_trip_us);
     let (before, started) = (link.relay.synced_stats().await, Instant::now());

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use crate::drive::compare::load::{BenchClient, READ_BACK, WRITE, run_load, run_load_then};
-use crate::drive::compare::{ComparisonRun, query_local};
-use crate::drive::polling::poll_until;
+use crate::drive::compare::{ComparisonRun, query_with_local_commit};
+use crate::drive::polling::poll_until_true;
 use crate::drive::{Context, Result, link};
 use crate::model::NodeName;
 use crate::model::nodes::sample::Role;
@@ -46,26 +46,26 @@ struct RuleTrial<'a, R: Power> {
 }
 
 /// `number`: the trial's own, so that its clients have other numbers than those of other trials.
-pub async fn run(
+pub async fn measure_sync_rule(
     comparing: &ComparisonRun<'_, impl Power>,
     replicas: &[Replica],
     number: usize,
-    level: &str,
+    commit_level: &str,
 ) -> Result<Vec<(ComparisonColumn, f64)>> {
     let first_client = number as i32 * CLIENT_IDS_PER_TRIAL + 1;
-    let trial = RuleTrial { comparing, primary: &comparing.bench.primary, replicas, first_client, level };
-    let writers = trial.writers(first_client).await?;
+    let trial = RuleTrial { comparing, primary: &comparing.bench.primary, replicas, first_client, level: commit_level };
+    let writers = trial.connect_writers(first_client).await?;
     let (mut reads, mut missing) = (0, 0);
     let commits = tokio::select! {
-        done = run_load_then(&writers, DURATION, || trial.cut(replicas, true)) => done?,
+        done = run_load_then(&writers, DURATION, || trial.set_replica_links_severed(replicas, true)) => done?,
         Err(why) = trial.count_stale_reads(&mut reads, &mut missing) => return Err(why),
     };
     // No response was read since the cut, so every counted write was acknowledged before it.
-    let answered = writers.into_iter().map(|writer| (writer.number, writer.completed())).collect();
+    let answered = writers.into_iter().map(|writer| (writer.number, writer.last_completed_run())).collect();
     let unseen = if reads > 0 { f64::from(missing) * 100.0 / f64::from(reads) } else { f64::NAN };
     Ok(vec![
         (ComparisonColumn::Median, commits.median),
-        (ComparisonColumn::Lost, trial.lost(&answered).await?),
+        (ComparisonColumn::Lost, trial.count_lost_writes(&answered).await?),
         (ComparisonColumn::WithoutOne, trial.commit_rate_without_first_replica().await?),
         (ComparisonColumn::Unseen, unseen),
         (ComparisonColumn::Rate, commits.per_second),
@@ -74,16 +74,16 @@ pub async fn run(
 }
 
 impl<R: Power> RuleTrial<'_, R> {
-    fn cut(&self, replicas: &[Replica], severed: bool) {
+    fn set_replica_links_severed(&self, replicas: &[Replica], severed: bool) {
         for replica in replicas {
-            link::sever(self.comparing.lab, &replica.node, self.primary, severed);
+            link::set_link_severed(self.comparing.lab, &replica.node, self.primary, severed);
         }
     }
 
-    async fn writers(&self, first: i32) -> Result<Vec<BenchClient>> {
+    async fn connect_writers(&self, first_client_number: i32) -> Result<Vec<BenchClient>> {
         let mut writers = Vec::new();
-        for number in first..first + WRITERS {
-            writers.push(self.comparing.client(self.primary, self.level, WRITE, number).await?);
+        for number in first_client_number..first_client_number + WRITERS {
+            writers.push(self.comparing.connect_bench_client(self.primary, self.level, WRITE, number).await?);
         }
         Ok(writers)
     }
@@ -91,8 +91,8 @@ impl<R: Power> RuleTrial<'_, R> {
     /// Reads each write back on the first replica as soon as it is acknowledged; counts the reads and the misses.
     async fn count_stale_reads(&self, reads: &mut i32, missing: &mut i32) -> Result<()> {
         let number = self.first_client + WRITERS;
-        let writer = self.comparing.client(self.primary, self.level, WRITE, number).await?;
-        let reader = self.comparing.client(&self.replicas[0].node, self.level, READ_BACK, number).await?;
+        let writer = self.comparing.connect_bench_client(self.primary, self.level, WRITE, number).await?;
+        let reader = self.comparing.connect_bench_client(&self.replicas[0].node, self.level, READ_BACK, number).await?;
         loop {
             writer.run_once().await?;
             *missing += i32::from(reader.run_once().await? == 0);
@@ -101,11 +101,11 @@ impl<R: Power> RuleTrial<'_, R> {
     }
 
     /// Acknowledged writes that even the most complete replica lacks, once each has replayed all that it has.
-    async fn lost(&self, answered: &LastWrites) -> Result<f64> {
+    async fn count_lost_writes(&self, acknowledged: &LastWrites) -> Result<f64> {
         let mut least = f64::INFINITY;
         for replica in self.replicas {
-            let there = final_rows(self.comparing.lab, &replica.node).await?;
-            let missing = answered.iter().map(|(client, last)| (last - there.get(client).unwrap_or(&0)).max(0));
+            let there = last_writes_once_applied(self.comparing.lab, &replica.node).await?;
+            let missing = acknowledged.iter().map(|(client, last)| (last - there.get(client).unwrap_or(&0)).max(0));
             least = least.min(f64::from(missing.sum::<i32>()));
         }
         Ok(least)
@@ -114,11 +114,11 @@ impl<R: Power> RuleTrial<'_, R> {
     /// Commits per second while the first replica is away and the others are back.
     async fn commit_rate_without_first_replica(&self) -> Result<f64> {
         let (away, others) = self.replicas.split_at(1);
-        self.cut(others, false);
+        self.set_replica_links_severed(others, false);
         self.wait_for_streaming(others).await?;
-        let writers = self.writers(self.first_client + WRITERS + 1).await?;
+        let writers = self.connect_writers(self.first_client + WRITERS + 1).await?;
         let commits = run_load(&writers, OUTAGE_DURATION).await?;
-        self.cut(away, false);
+        self.set_replica_links_severed(away, false);
         drop(writers);
         self.wait_for_streaming(self.replicas).await?;
         self.comparing.wait_for_catch_up().await?;
@@ -126,21 +126,21 @@ impl<R: Power> RuleTrial<'_, R> {
     }
 
     async fn wait_for_streaming(&self, replicas: &[Replica]) -> Result<()> {
-        let control = self.comparing.lab.control(self.primary)?;
+        let control = self.comparing.lab.control_connection(self.primary)?;
         let senders: Vec<String> = replicas.iter().map(|replica| replica.sender.clone()).collect();
-        poll_until(RECONNECT_TIMEOUT, POLL_INTERVAL, || control.streams_to(&senders)).await?;
+        poll_until_true(RECONNECT_TIMEOUT, POLL_INTERVAL, || control.is_streaming_to_all(&senders)).await?;
         Ok(())
     }
 }
 
 /// A server's rows once it has applied all it received. A standby knows what it still has to replay; a subscriber doesn't, so its rows must stop changing.
-async fn final_rows(lab: &Context<impl Power>, node: &NodeName) -> Result<LastWrites> {
+async fn last_writes_once_applied(lab: &Context<impl Power>, node: &NodeName) -> Result<LastWrites> {
     let number = |cell: Option<&Option<String>>| cell?.as_ref()?.parse().ok();
     let end = Instant::now() + RECONNECT_TIMEOUT;
     let mut before = None;
     loop {
-        let sample = lab.control(node)?.sample().await?;
-        let rows = query_local(lab, node, &[compare::LAST]).await?;
+        let sample = lab.control_connection(node)?.sample().await?;
+        let rows = query_with_local_commit(lab, node, &[compare::LAST]).await?;
         let now: LastWrites = rows.iter().filter_map(|row| number(row.first()).zip(number(row.get(1)))).collect();
         let (is_complete, pause) = match sample.role {
             Role::Standby => (sample.replayed >= Some(sample.wal), POLL_INTERVAL),

@@ -19,44 +19,46 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Fences the old primary, if asked to, and asks the standbys for their positions, once they have
 /// all that it sent. With `counts` it matters only which standbys answer, so they are asked at once.
-pub async fn poll(
+pub async fn fence_and_poll_positions(
     op: &Operation<impl Power>,
     standbys: &[NodeName],
     fence: Option<&NodeName>,
-    counts: bool,
+    only_count_responders: bool,
 ) -> ActionResult {
     let lab = &op.lab;
     if let Some(old) = fence {
-        op.steps.node(old, "kill", "kill -9 of the postmaster and all its children (fenced)");
+        op.steps.record_container_command(old, "kill", "kill -9 of the postmaster and all its children (fenced)");
         let killed = lab.runtime.kill(old).await;
         killed.map_err(|why| Failure(format!("{old} could not be fenced, so no node is promoted: {why}")))?;
     }
     // A position is final only when no more WAL can come, so after the fence.
-    let to_ask = if counts { standbys.to_vec() } else { wait_for_streams(lab, standbys).await };
+    let to_ask =
+        if only_count_responders { standbys.to_vec() } else { responders_after_streams_end(lab, standbys).await };
     let answers = join_all(to_ask.iter().map(|node| query_position(lab, node))).await;
     let answers: Vec<PollAnswer> = answers.into_iter().flatten().collect();
     for PollAnswer { node, timeline, wal } in &answers {
-        op.steps.note(format!("{node}: received or replayed up to {wal} on timeline {timeline} (self-reported)"));
+        op.steps
+            .record_note(format!("{node}: received or replayed up to {wal} on timeline {timeline} (self-reported)"));
     }
     Ok(OpOutput::StandbysPolled(answers))
 }
 
 /// Waits until the standbys have all that the old primary sent; returns those that answer.
-async fn wait_for_streams(lab: &Context<impl Nodes>, standbys: &[NodeName]) -> Vec<NodeName> {
-    let ended = join_all(standbys.iter().map(|node| stream_end(lab, node))).await;
+async fn responders_after_streams_end(lab: &Context<impl Nodes>, standbys: &[NodeName]) -> Vec<NodeName> {
+    let ended = join_all(standbys.iter().map(|node| wait_for_stream_end(lab, node))).await;
     standbys.iter().zip(ended).filter(|(_, answers)| *answers).map(|(node, _)| node.clone()).collect()
 }
 
 /// Waits until a standby's stream ends or stalls; false if it doesn't respond. A cascading standby keeps streaming, so it isn't waited for.
-async fn stream_end(lab: &Context<impl Nodes>, node: &NodeName) -> bool {
+async fn wait_for_stream_end(lab: &Context<impl Nodes>, node: &NodeName) -> bool {
     if lab.upstream_of(node).is_some_and(|upstream| lab.upstream_of(&upstream).is_some()) {
         return true;
     }
-    let Ok(control) = lab.control(node) else { return false };
+    let Ok(control) = lab.control_connection(node) else { return false };
     let started = Instant::now();
     let (mut last, mut moved) = (None, started);
     loop {
-        let Ok(Ok(stream)) = timeout(RESPONSE_TIMEOUT, control.stream()).await else { return false };
+        let Ok(Ok(stream)) = timeout(RESPONSE_TIMEOUT, control.streamed_lsn()).await else { return false };
         let Some(at) = stream else { return true };
         if last != Some(at) {
             (last, moved) = (Some(at), Instant::now());
@@ -69,7 +71,7 @@ async fn stream_end(lab: &Context<impl Nodes>, node: &NodeName) -> bool {
 }
 
 async fn query_position(lab: &Context<impl Nodes>, node: &NodeName) -> Option<PollAnswer> {
-    let control = lab.control(node).ok()?;
+    let control = lab.control_connection(node).ok()?;
     let sample = timeout(RESPONSE_TIMEOUT, control.sample()).await.ok()?.ok()?;
     Some(PollAnswer { node: node.clone(), timeline: sample.timeline, wal: sample.wal })
 }

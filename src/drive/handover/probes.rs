@@ -8,11 +8,15 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::drive::Context;
-use crate::observe::probe::probe;
+use crate::observe::probe::probe_forever;
 use crate::runtime::Nodes;
 
 /// Runs a probe for every node of the lab, also for nodes that are added later, until `stop`.
-pub async fn probe_all<R: Nodes>(lab: Arc<Context<R>>, every: Duration, stop: CancellationToken) {
+pub async fn probe_nodes_periodically<R: Nodes>(
+    lab: Arc<Context<R>>,
+    probe_interval: Duration,
+    stop: CancellationToken,
+) {
     let mut probes = BTreeMap::new();
     loop {
         let names = lab.node_names();
@@ -24,13 +28,20 @@ pub async fn probe_all<R: Nodes>(lab: Arc<Context<R>>, every: Duration, stop: Ca
                 let guard = stop.clone().drop_guard();
                 tokio::spawn(async move {
                     let address = || async { lab.client_address(&name).await.ok() };
-                    stop.run_until_cancelled(probe(&name, every, &lab.passwords.control, address, &lab.out)).await;
+                    stop.run_until_cancelled(probe_forever(
+                        &name,
+                        probe_interval,
+                        &lab.passwords.control,
+                        address,
+                        &lab.out,
+                    ))
+                    .await;
                 });
                 guard
             });
         }
         tokio::select! {
-            () = sleep(every) => {}
+            () = sleep(probe_interval) => {}
             () = stop.cancelled() => return,
         }
     }

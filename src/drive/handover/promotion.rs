@@ -26,14 +26,14 @@ const RULE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `promote`: nothing is done for the other nodes.
 pub async fn promote_manually(op: &Operation<impl Nodes>, node: &NodeName) -> ActionResult {
-    let control = op.lab.control(node)?;
+    let control = op.lab.control_connection(node)?;
     let before = control.sample().await?;
-    op.execute(node, sql::PROMOTE).await?;
+    op.run_and_show_sql(node, sql::PROMOTE).await?;
     wait_for_promotion(op, node, &control).await?;
-    failover::create_slots(op, node).await?;
+    failover::create_subscriber_slots(op, node).await?;
     let is_promoted = |now: &Sample| now.role == Role::Primary && now.timeline != before.timeline;
     let after = sample_until(&control, PROMOTE_TIMEOUT, is_promoted).await?;
-    leave_upstream(&op.lab, node);
+    detach_from_upstream(&op.lab, node);
     op.lab.sample_node(node).await;
     Ok(OpOutput::Promoted {
         timeline: after.timeline,
@@ -49,28 +49,28 @@ pub async fn promote(
     rule: Option<&SyncRule>,
     standbys: &[NodeName],
 ) -> Result<Control> {
-    let control = op.lab.control(node)?;
+    let control = op.lab.control_connection(node)?;
     if let Some(rule) = rule {
-        op.steps.setting(node, rule::SETTING, Some(&rule.setting()));
-        control.alter_system(rule::SETTING, Some(&rule.setting())).await?;
+        op.steps.record_setting_change(node, rule::SETTING, Some(&rule.to_setting_value()));
+        control.alter_system(rule::SETTING, Some(&rule.to_setting_value())).await?;
         if *rule != SyncRule::Off && !rule::wait_until_effective(&control, RULE_TIMEOUT).await? {
             let limit = RULE_TIMEOUT.as_secs();
-            op.steps.note(format!(
+            op.steps.record_note(format!(
                 "(its checkpointer has been busy for {limit} s: {node} may acknowledge first writes without waiting for a standby)"
             ));
         }
     }
     let slots: Vec<&str> = standbys.iter().map(NodeName::as_str).collect();
     let create_slots = sql::create_slots(&slots);
-    op.steps.sql(node, sql::PROMOTE);
+    op.steps.record_sql(node, sql::PROMOTE);
     if !slots.is_empty() {
-        op.steps.sql(node, &create_slots);
+        op.steps.record_sql(node, &create_slots);
     }
     // On one connection, one after the other: the slots are created while the server leaves recovery.
     let (started, created) = tokio::join!(control.execute(sql::PROMOTE), control.execute(&create_slots));
     started.and(created)?;
     wait_for_promotion(op, node, &control).await?;
-    failover::create_slots(op, node).await?;
+    failover::create_subscriber_slots(op, node).await?;
     report_writable(op, node).await;
     Ok(control)
 }
@@ -78,12 +78,12 @@ pub async fn promote(
 /// Reports that a node accepts writes.
 pub async fn report_writable(op: &Operation<impl Nodes>, node: &NodeName) {
     op.report_progress(Milestone::Open(node.clone())).await;
-    leave_upstream(&op.lab, node);
+    detach_from_upstream(&op.lab, node);
 }
 
-fn leave_upstream(lab: &Context<impl Nodes>, node: &NodeName) {
+fn detach_from_upstream(lab: &Context<impl Nodes>, node: &NodeName) {
     if let Some(old) = lab.set_upstream(node, None) {
-        link::remove(lab, node, &old);
+        link::remove_link(lab, node, &old);
     }
 }
 
@@ -101,8 +101,10 @@ async fn wait_for_promotion(op: &Operation<impl Nodes>, node: &NodeName, control
         }
         if Instant::now() >= wake {
             if every == WAKE_INTERVAL {
-                op.steps.sql(node, sql::RELOAD);
-                op.steps.note("(the reload wakes the startup process, which may wait for wal_retrieve_retry_interval)");
+                op.steps.record_sql(node, sql::RELOAD);
+                op.steps.record_note(
+                    "(the reload wakes the startup process, which may wait for wal_retrieve_retry_interval)",
+                );
             }
             control.execute(sql::RELOAD).await?;
             every *= 2;

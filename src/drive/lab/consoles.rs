@@ -15,7 +15,7 @@ use crate::drive::{ActionResult, Context, Failure, Operation, Result};
 use crate::model::commands::Sql;
 use crate::model::lab::messages::{Msg, OpOutput};
 use crate::model::nodes::sql_result::{SessionState, SqlResult};
-use crate::model::{NodeName, locked};
+use crate::model::{NodeName, lock_ignoring_poison};
 use crate::pg::console::{Console, Privileges, QueryLimits, QueryResponse, ServerMessage};
 use crate::runtime::Nodes;
 
@@ -33,31 +33,43 @@ pub struct Consoles {
 type StatementRequest = (String, oneshot::Sender<Result<QueryResponse>>);
 
 /// `opens`: the session isn't there yet, and is opened now. `lesson`: with a lesson's rights.
-pub async fn run(op: &Operation<impl Nodes>, sql: &Sql, opens: bool, lesson: bool) -> ActionResult {
+pub async fn run_console_sql(
+    op: &Operation<impl Nodes>,
+    sql: &Sql,
+    opens_session: bool,
+    with_lesson_privileges: bool,
+) -> ActionResult {
     let (lab, Sql { node, session, text }) = (&op.lab, sql);
-    op.steps.sql(node, text);
+    op.steps.record_sql(node, text);
     let result = match session {
-        None => result_of(lab.control(node)?.run_text(lab.rights(lesson), text, QueryLimits::default()).await?),
-        Some(session) => in_session(lab, sql, session, opens.then(|| lab.rights(lesson))).await?,
+        None => to_sql_result(
+            lab.control_connection(node)?
+                .run_sql_text(lab.sql_privileges(with_lesson_privileges), text, QueryLimits::default())
+                .await?,
+        ),
+        Some(session) => {
+            run_sql_in_session(lab, sql, session, opens_session.then(|| lab.sql_privileges(with_lesson_privileges)))
+                .await?
+        }
     };
     lab.sample_node(node).await;
     Ok(OpOutput::Sql(result))
 }
 
 /// `opening`: the rights of a session that is opened now.
-async fn in_session<R: Nodes>(
+async fn run_sql_in_session<R: Nodes>(
     lab: &Arc<Context<R>>,
     sql: &Sql,
     session: &NodeName,
     opening: Option<Privileges<'_>>,
 ) -> Result<SqlResult> {
     let (kept, end) = {
-        let consoles = locked(&lab.consoles);
+        let consoles = lock_ignoring_poison(&lab.consoles);
         (consoles.open.get(session).cloned(), consoles.end.clone())
     };
     let work = async {
         let sender = match (opening, kept) {
-            (Some(rights), _) => open(lab, &sql.node, session, rights).await?,
+            (Some(rights), _) => open_session(lab, &sql.node, session, rights).await?,
             (None, Some(sender)) => sender,
             (None, None) => return Ok(None),
         };
@@ -76,26 +88,29 @@ async fn in_session<R: Nodes>(
         }
     };
     // The session was gone, or ended before it took the statement.
-    answer.map(result_of).ok_or_else(|| Failure(format!("session {session} had just ended, so this was not run")))
+    answer.map(to_sql_result).ok_or_else(|| Failure(format!("session {session} had just ended, so this was not run")))
 }
 
 /// Opens a session. Its own task also receives server messages while it is idle.
-async fn open<R: Nodes>(
+async fn open_session<R: Nodes>(
     lab: &Arc<Context<R>>,
     node: &NodeName,
     session: &NodeName,
     rights: Privileges<'_>,
 ) -> Result<mpsc::Sender<StatementRequest>> {
-    let opened =
-        timeout(QueryLimits::default().time, lab.control(node)?.console(rights, SESSION_STATEMENT_TIMEOUT)).await;
+    let opened = timeout(
+        QueryLimits::default().time,
+        lab.control_connection(node)?.open_console(rights, SESSION_STATEMENT_TIMEOUT),
+    )
+    .await;
     let console = opened.map_err(|_| Failure(format!("{node} accepts no connections")))??;
     let (sender, requests) = mpsc::channel(1);
-    let mut consoles = locked(&lab.consoles);
+    let mut consoles = lock_ignoring_poison(&lab.consoles);
     consoles.open.insert(session.clone(), sender.clone());
     let (lab, session, end) = (Arc::clone(lab), session.clone(), consoles.end.clone());
     tokio::spawn(async move {
         tokio::select! {
-            why = run_statements(console, requests) => if let Some(why) = why { lab.notify(Msg::SessionEnded(session, why)).await },
+            why = run_statements(console, requests) => if let Some(why) = why { lab.send_to_model(Msg::SessionEnded(session, why)).await },
             () = end.cancelled() => {}
         }
     });
@@ -108,7 +123,7 @@ async fn run_statements(mut console: Console, mut requests: mpsc::Receiver<State
     loop {
         let (text, reply) = tokio::select! {
             request = requests.recv() => request?,
-            message = console.ended() => return Some(message.unwrap_or_default()),
+            message = console.wait_for_session_end() => return Some(message.unwrap_or_default()),
         };
         let answer = console.run(&text, limits).await;
         let over = answer.as_ref().map_or(true, |a| a.unfinished);
@@ -121,16 +136,16 @@ async fn run_statements(mut console: Console, mut requests: mpsc::Receiver<State
 }
 
 /// Closes all sessions; the callers of running statements learn that. A commit that waits on its server keeps waiting there.
-pub fn close_all<R: Nodes>(lab: &Context<R>) {
-    std::mem::take(&mut *locked(&lab.consoles)).end.cancel();
+pub fn close_all_sessions<R: Nodes>(lab: &Context<R>) {
+    std::mem::take(&mut *lock_ignoring_poison(&lab.consoles)).end.cancel();
 }
 
-pub fn result_of(answer: QueryResponse) -> SqlResult {
+pub fn to_sql_result(answer: QueryResponse) -> SqlResult {
     let mut result = SqlResult::default();
     for message in answer.messages {
         match message {
             ServerMessage::Rows { columns, rows, more } => {
-                (result.columns, result.rows, result.more) = (columns, rows, more)
+                (result.columns, result.rows, result.more) = (columns, rows, more);
             }
             ServerMessage::Tag(tag) => result.tag = tag,
             ServerMessage::Notice(n) => result.notices.push(format!("{}: {}", n.severity, n.message)),

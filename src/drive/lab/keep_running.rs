@@ -14,13 +14,13 @@ use crate::pg::sql::{self, CONTROL_ROLE, DATABASE};
 use crate::runtime::{Nodes, Runtime};
 
 /// Shuts down the lab except for its servers. Returns instructions for connecting to and removing them. The password file is written to `dir`.
-pub async fn keep_servers<R: Runtime>(lab: &Arc<Context<R>>, dir: &Path) -> Result<Vec<String>> {
+pub async fn close_lab_keeping_servers<R: Runtime>(lab: &Arc<Context<R>>, dir: &Path) -> Result<Vec<String>> {
     lab.stop_writers().await;
     let nodes = lab.nodes().clone();
     let mut lines = Vec::new();
     for (name, handle) in &nodes {
         if let Some(upstream) = &handle.upstream
-            && let Err(why) = repoint(lab, name, upstream).await
+            && let Err(why) = repoint_standby_without_relay(lab, name, upstream).await
         {
             lines.push(format!("{name} could not be repointed to {upstream} and will not stream: {why}"));
         }
@@ -34,14 +34,14 @@ pub async fn keep_servers<R: Runtime>(lab: &Arc<Context<R>>, dir: &Path) -> Resu
         }
     }
     lab.shutdown.cancel();
-    if let Err(why) = cleanup::undo(lab).await {
+    if let Err(why) = cleanup::undo_pending_comparison(lab).await {
         lines.push(format!("what `compare` had changed could not be undone: {why}"));
     }
     let passfile = write_passfile(lab, dir)?;
     lines.push(format!("lab {} keeps running without replab; connect with:", lab.id));
     for (name, handle) in &nodes {
         let role = handle.upstream.as_ref().map_or("no upstream".to_owned(), |up| format!("follows {up}"));
-        if let Some(command) = lab.runtime.console(name) {
+        if let Some(command) = lab.runtime.psql_command(name) {
             lines.push(format!("  {command} {DATABASE}   # {name}, {role}"));
         } else if let Ok(address) = lab.runtime.control_address(name).await {
             let (host, port, file) = (address.ip(), address.port(), passfile.display());
@@ -51,20 +51,20 @@ pub async fn keep_servers<R: Runtime>(lab: &Arc<Context<R>>, dir: &Path) -> Resu
         }
     }
     lines.push(format!("remove it with: replab clean {}", lab.id));
-    lab.runtime.keep_running();
+    lab.runtime.keep_nodes_running_on_drop();
     Ok(lines)
 }
 
-async fn repoint(lab: &Context<impl Nodes>, name: &NodeName, upstream: &NodeName) -> Result<()> {
+async fn repoint_standby_without_relay(lab: &Context<impl Nodes>, name: &NodeName, upstream: &NodeName) -> Result<()> {
     let (host, port) = lab.runtime.direct_address(upstream).await?;
-    standby::point(lab, name, &Upstream::with_slot(host, port, name)).await.map(drop)
+    standby::set_primary_conninfo(lab, name, &Upstream::with_slot(host, port, name)).await.map(drop)
 }
 
 async fn repoint_subscription(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<()> {
     let ResolvedSubscription { plan, publisher, subscriber } = subscription;
     let (host, port) = lab.runtime.direct_address(publisher).await?;
-    let conninfo = conf::subscription_conninfo(&Upstream { host, port, slot: None }, &lab.passfile(subscriber));
-    Ok(lab.control(subscriber)?.execute(&sql::move_subscription(&plan.name(), &conninfo)).await?)
+    let conninfo = conf::subscription_conninfo(&Upstream { host, port, slot: None }, &lab.passfile_path(subscriber));
+    Ok(lab.control_connection(subscriber)?.execute(&sql::set_subscription_conninfo(&plan.name(), &conninfo)).await?)
 }
 
 /// Writes the control role's password to a file that only its owner can read (manual, "The Password File").

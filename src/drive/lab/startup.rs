@@ -19,7 +19,7 @@ use crate::drive::member::standby::{self, STREAM_TIMEOUT};
 use crate::drive::polling::POLL_INTERVAL;
 use crate::drive::{Context, Failure, Result, link, node};
 use crate::model::NodeName;
-use crate::model::nodes::topology::{NodePlan, Topology, marker};
+use crate::model::nodes::topology::{NodePlan, Topology, lab_identity_text};
 use crate::pg::control::Control;
 use crate::pg::secret::Secret;
 use crate::pg::{conf, sql};
@@ -58,53 +58,53 @@ impl<'a, R: Runtime> Startup<'a, R> {
         Ok(Self { lab, topology, standbys, primary_starting: begun, started, open, streaming })
     }
 
-    fn template(&self, plan: &NodePlan) -> DataOrigin {
+    fn template_origin(&self, plan: &NodePlan) -> DataOrigin {
         DataOrigin::Template(self.topology.groups().iter().position(|group| *group == plan.group).unwrap_or(0))
     }
 
     /// Starts a primary, and waits until all its standbys stream; returns the system identifier.
-    pub async fn primary(&self, plan: &NodePlan) -> Result<u64> {
+    pub async fn bring_up_primary(&self, plan: &NodePlan) -> Result<u64> {
         let (lab, primary) = (self.lab, &plan.name);
-        lab.phase(primary, "copying the template").await;
+        lab.show_node_activity(primary, "copying the template").await;
         let files = conf::primary_files(primary, &lab.passwords, &lab.settings(), &[]);
-        lab.runtime.create(primary, self.template(plan), &files).await?;
-        lab.phase(primary, "starting").await;
+        lab.runtime.create(primary, self.template_origin(plan), &files).await?;
+        lab.show_node_activity(primary, "starting").await;
         self.primary_starting.send_replace(true);
-        let control = self.start(plan, lab.template_passwords()).await?;
+        let control = self.launch_node(plan, lab.template_passwords()).await?;
         node::wait_until_ready(lab, primary, &control).await?;
-        let marker = marker(&lab.id, plan.group.as_ref().filter(|_| self.topology.groups().len() > 1));
-        let mut statements = lab.passwords.statements()?;
+        let marker = lab_identity_text(&lab.id, plan.group.as_ref().filter(|_| self.topology.groups().len() > 1));
+        let mut statements = lab.passwords.set_passwords_sql()?;
         // `lc_messages` for user sessions, where it is set.
         statements
             .extend(self.topology.settings.get(conf::LANGUAGE).map(|language| sql::set_message_language(language)));
-        control.initialize_cluster(&statements, &lab.passwords, &marker, &self.slots(primary)).await?;
-        self.open(primary).await?;
+        control.initialize_cluster(&statements, &lab.passwords, &marker, &self.slots_to_create(primary)).await?;
+        self.open_links_to(primary).await?;
         let identifier = control.query_value::<i64>(sql::SYSTEM_IDENTIFIER).await?.cast_unsigned();
-        lab.phase(primary, "").await;
+        lab.show_node_activity(primary, "").await;
         self.wait_for_standbys(primary, &control).await?;
         Ok(identifier)
     }
 
     /// Starts a standby, and waits until all its own standbys stream. Its upstream checks that the standby itself streams.
-    pub async fn standby(&self, plan: &NodePlan) -> Result<()> {
+    pub async fn bring_up_standby(&self, plan: &NodePlan) -> Result<()> {
         let (lab, name) = (self.lab, &plan.name);
         let Some(upstream) = &plan.upstream else { return Ok(()) };
-        lab.phase(name, "copying the template").await;
+        lab.show_node_activity(name, "copying the template").await;
         // Meanwhile the engine creates the lab's network: the link needs it, the container doesn't yet.
-        let created = async { Ok(lab.runtime.create(name, self.template(plan), &[]).await?) };
-        let (from, ()) = try_join(link::prepare(lab, name, upstream), created).await?;
-        lab.runtime.put(name, &standby::files(lab, name, &from, &[])?).await?;
-        if lab.direct().is_some() {
-            lab.phase(name, &format!("waiting for {upstream}")).await;
+        let created = async { Ok(lab.runtime.create(name, self.template_origin(plan), &[]).await?) };
+        let (from, ()) = try_join(link::prepare_link_to_upstream(lab, name, upstream), created).await?;
+        lab.runtime.write_files(name, &standby::build_config_files(lab, name, &from, &[])?).await?;
+        if lab.no_relay_reason().is_some() {
+            lab.show_node_activity(name, &format!("waiting for {upstream}")).await;
             self.open.wait_for_all(&[upstream]).await;
         }
         // This can't fail: both ends of the channel live as long as `self`.
         drop(self.primary_starting.subscribe().wait_for(|begun| *begun).await);
-        lab.phase(name, "starting").await;
-        let slots = self.slots(name);
+        lab.show_node_activity(name, "starting").await;
+        let slots = self.slots_to_create(name);
         if slots.is_empty() {
             // When it is asked, it has replayed the lab's passwords, or will within a moment.
-            let control = self.start(plan, lab.control_passwords()).await?;
+            let control = self.launch_node(plan, lab.control_passwords()).await?;
             let all: Vec<&NodeName> = self.standbys.iter().map(|plan| &plan.name).collect();
             tokio::select! {
                 () = self.streaming.wait_for_all(&all) => {}
@@ -112,16 +112,16 @@ impl<'a, R: Runtime> Startup<'a, R> {
             }
             return node::wait_until_ready(lab, name, &control).await;
         }
-        let control = self.start(plan, lab.template_passwords()).await?;
+        let control = self.launch_node(plan, lab.template_passwords()).await?;
         node::wait_until_ready(lab, name, &control).await?;
         control.execute(&sql::create_slots(&slots)).await?;
-        self.open(name).await?;
+        self.open_links_to(name).await?;
         self.wait_for_standbys(name, &control).await
     }
 
-    async fn start(&self, plan: &NodePlan, keys: Vec<Secret>) -> Result<Control> {
-        let control = member::launch(self.lab, &plan.name, plan.upstream.as_ref(), keys).await?;
-        self.started.add(&plan.name);
+    async fn launch_node(&self, plan: &NodePlan, passwords: Vec<Secret>) -> Result<Control> {
+        let control = member::launch_without_waiting(self.lab, &plan.name, plan.upstream.as_ref(), passwords).await?;
+        self.started.mark_reached(&plan.name);
         Ok(control.with_long_timeout())
     }
 
@@ -130,13 +130,13 @@ impl<'a, R: Runtime> Startup<'a, R> {
     }
 
     /// Each standby has a slot of its name.
-    fn slots(&self, node: &NodeName) -> Vec<&str> {
+    fn slots_to_create(&self, node: &NodeName) -> Vec<&str> {
         self.standbys_of(node).into_iter().map(NodeName::as_str).collect()
     }
 
-    async fn open(&self, node: &NodeName) -> Result<()> {
-        link::dial(self.lab, node).await?;
-        self.open.add(node);
+    async fn open_links_to(&self, node: &NodeName) -> Result<()> {
+        link::point_relays_at_node(self.lab, node).await?;
+        self.open.mark_reached(node);
         Ok(())
     }
 
@@ -154,15 +154,15 @@ impl<'a, R: Runtime> Startup<'a, R> {
             let streams = |name: &&NodeName| streaming.iter().any(|sender| sender == name.as_str());
             let (arrived, late): (Vec<_>, Vec<_>) = waiting.into_iter().partition(streams);
             for name in arrived {
-                self.lab.phase(name, "").await;
-                self.streaming.add(name);
+                self.lab.show_node_activity(name, "").await;
+                self.streaming.mark_reached(name);
             }
             waiting = late;
             if waiting.is_empty() {
                 break;
             }
             if Instant::now() >= next_check {
-                if self.check_late(&waiting, node, all_run).await? {
+                if self.diagnose_late_standbys(&waiting, node, all_run).await? {
                     // Restart the timeout: the time that a server took to start says nothing about the time that it takes to connect.
                     since = Instant::now();
                 }
@@ -174,24 +174,25 @@ impl<'a, R: Runtime> Startup<'a, R> {
     }
 
     /// Checks standbys that don't stream: on a busy machine they may not run yet, or they can't reach this host. True if something has changed.
-    async fn check_late(&self, late: &[&NodeName], upstream: &NodeName, all_run: bool) -> Result<bool> {
-        if !all_run {
-            try_join_all(
-                late.iter().map(|name| async { node::wait_until_ready(self.lab, name, &self.probe(name)?).await }),
-            )
+    async fn diagnose_late_standbys(&self, late: &[&NodeName], upstream: &NodeName, all_running: bool) -> Result<bool> {
+        if !all_running {
+            try_join_all(late.iter().map(|name| async {
+                node::wait_until_ready(self.lab, name, &self.open_probe_connection(name)?).await
+            }))
             .await?;
             return Ok(true);
         }
         let mut changed = false;
         for name in late {
-            changed |= link::avoid_firewall(self.lab, &self.probe(name)?, name, upstream).await?;
+            changed |=
+                link::move_relays_if_firewalled(self.lab, &self.open_probe_connection(name)?, name, upstream).await?;
         }
         Ok(changed)
     }
 
     /// A separate connection to a standby: it may have nothing but the template's passwords yet.
-    fn probe(&self, name: &NodeName) -> Result<Control> {
-        Ok(Control::new(self.lab.control(name)?.address(), self.lab.template_passwords()))
+    fn open_probe_connection(&self, name: &NodeName) -> Result<Control> {
+        Ok(Control::new(self.lab.control_connection(name)?.address(), self.lab.template_passwords()))
     }
 }
 
@@ -200,7 +201,7 @@ impl<'a, R: Runtime> Startup<'a, R> {
 struct StageBarrier(watch::Sender<BTreeSet<NodeName>>);
 
 impl StageBarrier {
-    fn add(&self, node: &NodeName) {
+    fn mark_reached(&self, node: &NodeName) {
         self.0.send_modify(|nodes| nodes.extend([node.clone()]));
     }
 

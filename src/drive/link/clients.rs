@@ -5,28 +5,28 @@
 
 use std::sync::Arc;
 
-use crate::drive::link::{self, Link, clients_to, describe_faults};
+use crate::drive::link::{self, Link, client_link_ends, describe_faults};
 use crate::drive::workload::ClientConfig;
 use crate::drive::{Operation, Result};
 use crate::model::NodeName;
 use crate::runtime::Nodes;
 
 /// Creates the relays that clients need after a change of faults, and removes those that they don't need any more.
-pub async fn reroute(op: &Operation<impl Nodes>) -> Result<()> {
+pub async fn update_client_relays(op: &Operation<impl Nodes>) -> Result<()> {
     let lab = &op.lab;
-    lab.apply_to_endpoints();
+    lab.apply_faults_to_endpoints();
     let mut all = lab.clients.configs.lock().await;
     for node in lab.node_names() {
-        let pair = clients_to(&node);
+        let pair = client_link_ends(&node);
         let writers = all.values_mut().find(|config| config.target.as_ref().is_some_and(|(at, _)| *at == node));
         let has_relay = lab.links().contains_key(&pair);
-        let needs_relay = lab.conditions().affects(&pair);
+        let needs_relay = lab.network_conditions().has_fault_or_distance(&pair);
         if needs_relay && !has_relay {
             add_relay(op, writers, &node).await?;
         } else if has_relay && !needs_relay {
             if let Some(writers) = writers {
                 lab.move_writers(writers, &node, lab.runtime.control_address(&node).await?).await;
-                op.steps.note(format!("the clients connect to {node} directly again"));
+                op.steps.record_note(format!("the clients connect to {node} directly again"));
             }
             lab.links().remove(&pair);
         }
@@ -39,23 +39,23 @@ pub async fn reroute(op: &Operation<impl Nodes>) -> Result<()> {
 
 /// `writers`: the clients that write to this node and so must move, if any.
 async fn add_relay(op: &Operation<impl Nodes>, writers: Option<&mut ClientConfig>, node: &NodeName) -> Result<()> {
-    let (lab, pair) = (&op.lab, clients_to(node));
-    let link = Link::local()?;
+    let (lab, pair) = (&op.lab, client_link_ends(node));
+    let link = Link::start_on_localhost()?;
     // A server that is down is dialled when it starts.
-    if let Ok(address) = lab.runtime.peer_address(node).await {
-        link.dial(address);
+    if let Ok(address) = lab.runtime.relay_dial_target(node).await {
+        link.set_target(address);
     }
     if let Some(writers) = writers {
         lab.move_writers(writers, node, link.relay.address()).await;
-        op.steps.note(format!("the clients connect to {node} through a relay"));
+        op.steps.record_note(format!("the clients connect to {node} through a relay"));
     }
-    let conditions = lab.conditions().clone();
-    link.apply(&pair, &conditions);
+    let conditions = lab.network_conditions().clone();
+    link.apply_network_conditions(&pair, &conditions);
     lab.links().insert(pair.clone(), Arc::new(link));
     // The server may have started or ended meanwhile.
-    if link::dial(lab, node).await.is_err() {
-        link::redial(lab, node).await;
+    if link::point_relays_at_node(lab, node).await.is_err() {
+        link::refresh_relay_targets(lab, node).await;
     }
-    op.steps.note(format!("relay client to {node}: {}", describe_faults(&pair, &conditions.faults)));
+    op.steps.record_note(format!("relay client to {node}: {}", describe_faults(&pair, &conditions.faults)));
     Ok(())
 }

@@ -6,11 +6,11 @@ use std::collections::btree_map::Entry;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::MutexGuard;
 
-use crate::drive::link::{Link, NetworkConditions, clients_to, current_address};
+use crate::drive::link::{Link, NetworkConditions, client_link_ends, current_address};
 use crate::drive::{Context, Result};
 use crate::model::network::links::Traffic;
 use crate::model::nodes::topology::RegionName;
-use crate::model::{NodeName, locked};
+use crate::model::{NodeName, lock_ignoring_poison};
 use crate::pg::conf;
 use crate::relay::{DialTarget, ListenAddress};
 use crate::runtime::Nodes;
@@ -50,12 +50,13 @@ pub(super) struct EndpointRoute {
 }
 
 impl EndpointRoute {
-    fn apply(&self, endpoint: &Endpoint, conditions: &NetworkConditions) {
+    fn apply_network_conditions(&self, endpoint: &Endpoint, conditions: &NetworkConditions) {
         let Some(node) = &self.to else { return };
         if let Endpoint::From(region, _) = endpoint {
-            self.link.apply(&clients_to(node), &conditions.with_clients_at(region, node));
+            self.link
+                .apply_network_conditions(&client_link_ends(node), &conditions.with_clients_in_region(region, node));
         } else {
-            self.link.apply(&clients_to(node), conditions);
+            self.link.apply_network_conditions(&client_link_ends(node), conditions);
         }
     }
 }
@@ -65,12 +66,12 @@ pub(super) type Endpoints = BTreeMap<Endpoint, EndpointRoute>;
 /// Starts a relay for applications, at `at` if possible. On a machine with only one loopback address any port of that one must do.
 fn start_relay(at: Option<SocketAddr>) -> Result<Link> {
     // Refuse connections while the server is down: a multi-host client then tries the next one.
-    let relay = |at: SocketAddr| Link::start(ListenAddress::at(at).close_when_down());
+    let relay = |at: SocketAddr| Link::start(ListenAddress::on_loopback(at).close_when_down());
     at.and_then(|at| relay(at).ok()).map_or_else(|| relay((Ipv4Addr::LOCALHOST, 0).into()), Ok)
 }
 
 /// A free loopback address with the port of the primary's endpoint: some drivers take a list of hosts, but not of ports.
-fn free_address(endpoints: &Endpoints) -> Option<SocketAddr> {
+fn free_loopback_address(endpoints: &Endpoints) -> Option<SocketAddr> {
     let port = endpoints.get(&Endpoint::Primary)?.link.relay.address().port();
     let is_free = |at: &SocketAddr| endpoints.values().all(|route| route.link.relay.address() != *at);
     (2..=254).map(|last| SocketAddr::from((Ipv4Addr::new(127, 0, 0, last), port))).find(is_free)
@@ -78,16 +79,16 @@ fn free_address(endpoints: &Endpoints) -> Option<SocketAddr> {
 
 impl<R: Nodes> Context<R> {
     /// The text of a password file for external applications.
-    pub fn application_passfile(&self) -> String {
+    pub fn application_passfile_text(&self) -> String {
         conf::application_passfile(&self.passwords.lesson)
     }
 
     fn endpoints(&self) -> MutexGuard<'_, Endpoints> {
-        locked(&self.network.endpoints)
+        lock_ignoring_poison(&self.network.endpoints)
     }
 
     /// All application addresses; creates missing relays.
-    pub async fn addresses(&self, roles: &RoleHolders) -> Result<Vec<(Endpoint, SocketAddr)>> {
+    pub async fn ensure_endpoint_addresses(&self, roles: &RoleHolders) -> Result<Vec<(Endpoint, SocketAddr)>> {
         let nodes = self.node_names();
         self.endpoints().retain(|endpoint, _| match endpoint {
             Endpoint::Primary | Endpoint::Standby => true,
@@ -95,7 +96,7 @@ impl<R: Nodes> Context<R> {
         });
         let wanted = [Endpoint::Primary, Endpoint::Standby].into_iter().chain(nodes.into_iter().map(Endpoint::Node));
         for endpoint in wanted {
-            let free = free_address(&self.endpoints());
+            let free = free_loopback_address(&self.endpoints());
             if let Entry::Vacant(entry) = self.endpoints().entry(endpoint) {
                 entry.insert(EndpointRoute { link: start_relay(free)?, to: None });
             }
@@ -107,14 +108,14 @@ impl<R: Nodes> Context<R> {
     }
 
     /// The address of a node for readers in a region.
-    pub(crate) async fn address_from(&self, region: &RegionName, node: &NodeName) -> Result<SocketAddr> {
+    pub(crate) async fn node_address_for_region(&self, region: &RegionName, node: &NodeName) -> Result<SocketAddr> {
         let endpoint = Endpoint::From(region.clone(), node.clone());
         if let Some(route) = self.endpoints().get(&endpoint) {
             return Ok(route.link.relay.address());
         }
-        let route = EndpointRoute { link: Link::local()?, to: Some(node.clone()) };
-        route.link.dial(self.runtime.peer_address(node).await?);
-        route.apply(&endpoint, &self.conditions());
+        let route = EndpointRoute { link: Link::start_on_localhost()?, to: Some(node.clone()) };
+        route.link.set_target(self.runtime.relay_dial_target(node).await?);
+        route.apply_network_conditions(&endpoint, &self.network_conditions());
         let address = route.link.relay.address();
         self.endpoints().insert(endpoint, route);
         Ok(address)
@@ -125,7 +126,7 @@ impl<R: Nodes> Context<R> {
             endpoint.is_external() && route.link.relay.stats().opened > 0
         };
         let traffic = |route: &EndpointRoute| {
-            Some(Traffic { external: true, ..route.link.traffic(clients_to(route.to.as_ref()?)) })
+            Some(Traffic { external: true, ..route.link.traffic(client_link_ends(route.to.as_ref()?)) })
         };
         self.endpoints().iter().filter(is_used).filter_map(|(_, route)| traffic(route)).collect()
     }
@@ -138,7 +139,7 @@ impl<R: Nodes> Context<R> {
             addresses.extend(current_address(self, &node).await.map(|address| (node, address)));
         }
         let mut all = self.endpoints();
-        let conditions = self.conditions().clone();
+        let conditions = self.network_conditions().clone();
         for (endpoint, route) in all.iter_mut() {
             let to = match endpoint {
                 Endpoint::Primary => roles.primary.clone(),
@@ -148,23 +149,23 @@ impl<R: Nodes> Context<R> {
             let before = std::mem::replace(&mut route.to, to);
             if before.is_some() && before != route.to {
                 // Connections to the old node would get the new one's faults.
-                route.link.relay.hang_up();
+                route.link.relay.close_all_connections();
             }
             if let Some(address) = route.to.as_ref().map_or(Some(&DialTarget::Down), |node| addresses.get(node)) {
-                route.link.dial(address.clone());
+                route.link.set_target(address.clone());
             }
-            route.apply(endpoint, &conditions);
+            route.apply_network_conditions(endpoint, &conditions);
         }
     }
 
     /// Applies the current faults to all addresses.
-    pub(super) fn apply_to_endpoints(&self) {
+    pub(super) fn apply_faults_to_endpoints(&self) {
         let all = self.endpoints();
-        let conditions = self.conditions().clone();
-        all.iter().for_each(|(endpoint, route)| route.apply(endpoint, &conditions));
+        let conditions = self.network_conditions().clone();
+        all.iter().for_each(|(endpoint, route)| route.apply_network_conditions(endpoint, &conditions));
     }
 
-    pub(super) fn for_endpoints_to(&self, node: &NodeName, apply: impl Fn(&Link)) {
+    pub(super) fn for_each_endpoint_to(&self, node: &NodeName, apply: impl Fn(&Link)) {
         self.endpoints().values().filter(|route| route.to.as_ref() == Some(node)).for_each(|route| apply(&route.link));
     }
 

@@ -14,7 +14,7 @@ use crate::drive::Context;
 use crate::drive::link::{LinkEnds, firewall_hint};
 use crate::model::NodeName;
 use crate::model::nodes::sample::NodeObservation;
-use crate::observe::{every, tick};
+use crate::observe::{skipping_interval, tick_unless_stopped};
 use crate::pg::sql;
 use crate::relay::RelayStats;
 use crate::runtime::Nodes;
@@ -33,15 +33,15 @@ struct LinkActivity {
 }
 
 /// Reports firewalls until the lab ends.
-pub fn watch<R: Nodes>(lab: &Arc<Context<R>>) {
+pub fn watch_for_firewalls<R: Nodes>(lab: &Arc<Context<R>>) {
     // Between processes of one machine there is no firewall.
-    if lab.runtime.firewall_command().is_none() {
+    if lab.runtime.firewall_allow_command().is_none() {
         return;
     }
     let lab = Arc::clone(lab);
     tokio::spawn(async move {
-        let (mut clock, mut seen) = (every(CHECK_INTERVAL), BTreeMap::new());
-        while tick(&mut clock, &lab.shutdown).await {
+        let (mut clock, mut seen) = (skipping_interval(CHECK_INTERVAL), BTreeMap::new());
+        while tick_unless_stopped(&mut clock, &lab.shutdown).await {
             check_links(&lab, &mut seen).await;
         }
     });
@@ -58,7 +58,7 @@ async fn check_links(lab: &Context<impl Nodes>, all: &mut BTreeMap<LinkEnds, Lin
         .map(|(pair, link)| (pair.clone(), (link.relay.address().port(), link.relay.stats())))
         .collect();
     all.retain(|pair, _| links.contains_key(pair));
-    let (faults, now) = (lab.conditions().faults.clone(), Instant::now());
+    let (faults, now) = (lab.network_conditions().faults.clone(), Instant::now());
     for (pair, (port, reading)) in links {
         let (Some(standby), Some(upstream)) = (pair.0.node(), pair.1.node()) else { continue };
         let seen = all.entry(pair.clone()).or_insert(LinkActivity { reading, since: now, is_reported: false });
@@ -72,9 +72,9 @@ async fn check_links(lab: &Context<impl Nodes>, all: &mut BTreeMap<LinkEnds, Lin
             seen.since = now;
             // A connection that came while the standby was asked, or while replab itself was stalled, disproves a
             // firewall. So does an open one without traffic: it has reached this host, and its upstream may be frozen.
-            let connects = connects(lab, standby, port).await;
+            let connects = is_connecting_to_port(lab, standby, port).await;
             seen.is_reported = connects && lab.links().get(&pair).is_some_and(|link| link.relay.stats() == reading);
-            if let Some(command) = lab.runtime.firewall_command().filter(|_| seen.is_reported) {
+            if let Some(command) = lab.runtime.firewall_allow_command().filter(|_| seen.is_reported) {
                 lab.report_observation(
                     standby,
                     NodeObservation::HostUnreachable(Some(firewall_hint(standby, upstream, command))),
@@ -85,7 +85,7 @@ async fn check_links(lab: &Context<impl Nodes>, all: &mut BTreeMap<LinkEnds, Lin
     }
 }
 
-async fn connects(lab: &Context<impl Nodes>, standby: &NodeName, port: u16) -> bool {
-    let Ok(control) = lab.control(standby) else { return false };
-    matches!(timeout(RESPONSE_TIMEOUT, control.has_row(&sql::connecting_to(port))).await, Ok(Ok(true)))
+async fn is_connecting_to_port(lab: &Context<impl Nodes>, standby: &NodeName, port: u16) -> bool {
+    let Ok(control) = lab.control_connection(standby) else { return false };
+    matches!(timeout(RESPONSE_TIMEOUT, control.has_row(&sql::is_stuck_connecting_to(port))).await, Ok(Ok(true)))
 }

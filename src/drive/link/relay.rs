@@ -24,43 +24,43 @@ pub struct Link {
 impl Link {
     pub fn start(site: impl Into<RelaySite>) -> Result<Self> {
         let (upstream, address) = watch::channel(None);
-        Ok(Self { relay: Relay::at(site, address)?, upstream })
+        Ok(Self { relay: Relay::listen_at(site, address)?, upstream })
     }
 
     /// A relay for clients, at any port of this machine.
-    pub fn local() -> Result<Self> {
-        Self::start(ListenAddress::at((Ipv4Addr::LOCALHOST, 0).into()))
+    pub fn start_on_localhost() -> Result<Self> {
+        Self::start(ListenAddress::on_loopback((Ipv4Addr::LOCALHOST, 0).into()))
     }
 
-    pub fn dial(&self, address: DialTarget) {
+    pub fn set_target(&self, address: DialTarget) {
         self.upstream.send_if_modified(|before| before.replace(address.clone()) != Some(address));
     }
 
-    /// Like [`Self::dial`], but only if the link already had an address: until then it forwards nothing.
-    pub fn redial(&self, address: DialTarget) {
-        if self.is_dialled() {
-            self.dial(address);
+    /// Like [`Self::set_target`], but only if the link already had an address: until then it forwards nothing.
+    pub fn update_target_if_set(&self, address: DialTarget) {
+        if self.has_target() {
+            self.set_target(address);
         }
     }
 
-    pub fn is_dialled(&self) -> bool {
+    pub fn has_target(&self) -> bool {
         self.upstream.borrow().is_some()
     }
 
     /// Sets this round trip between the two ends, in microseconds, and no fault.
     pub fn set_round_trip(&self, round_trip_us: u64) {
         let lane = DirectionFaults { slow: LinkDelay::new(round_trip_us / 2, 0), ..DirectionFaults::default() };
-        self.relay.set(RelayFaults { up: lane, down: lane });
+        self.relay.set_faults(RelayFaults { up: lane, down: lane });
     }
 
     /// Applies the faults of its pair and the distance between its ends; true where that changes anything.
-    pub fn apply(&self, (from, to): &LinkEnds, conditions: &NetworkConditions) -> bool {
+    pub fn apply_network_conditions(&self, (from, to): &LinkEnds, conditions: &NetworkConditions) -> bool {
         let lane = |from: &LinkEnd, to: &LinkEnd| {
             conditions.regions.add_distance(conditions.faults.direction_faults(from, to), (from, to))
         };
         let faults = RelayFaults { up: lane(from, to), down: lane(to, from) };
         let differs = self.relay.faults() != faults;
-        self.relay.set(faults);
+        self.relay.set_faults(faults);
         differs
     }
 
@@ -79,11 +79,12 @@ pub struct NetworkConditions {
 }
 
 impl NetworkConditions {
-    pub fn with_clients_at(&self, region: &RegionName, node: &NodeName) -> Self {
+    pub fn with_clients_in_region(&self, region: &RegionName, node: &NodeName) -> Self {
         let mut moved = self.clone();
         moved.regions.move_clients(node, region);
         let lanes = [(LinkEnd::Client, LinkEnd::Node(node.clone())), (LinkEnd::Node(node.clone()), LinkEnd::Client)];
-        let borders: Vec<_> = self.regions.cut_off(&self.faults).into_iter().flat_map(|(regions, _)| regions).collect();
+        let borders: Vec<_> =
+            self.regions.isolated_regions(&self.faults).into_iter().flat_map(|(regions, _)| regions).collect();
         if !borders.is_empty() {
             // A region that is cut off is cut at its border: these clients may cross it where the writers don't, and the other way round.
             moved.faults.heal(&lanes);
@@ -96,7 +97,7 @@ impl NetworkConditions {
     }
 
     /// Whether there is a fault or a distance between two ends.
-    pub fn affects(&self, (a, b): &LinkEnds) -> bool {
-        self.faults.has_fault(a, b) || self.regions.away(a, b).is_some()
+    pub fn has_fault_or_distance(&self, (a, b): &LinkEnds) -> bool {
+        self.faults.has_fault(a, b) || self.regions.distance_between(a, b).is_some()
     }
 }

@@ -2,16 +2,16 @@
 
 use crate::model::network::links::{DirectionFaults, LinkEnd, Links};
 
-pub(crate) fn commands(pair: &(LinkEnd, LinkEnd), before: &Links, now: &Links) -> Vec<String> {
+pub(crate) fn commands_for_fault_change(pair: &(LinkEnd, LinkEnd), before: &Links, now: &Links) -> Vec<String> {
     let (a, b) = pair;
     let lane = |from: &LinkEnd, to: &LinkEnd| {
-        changes(from, to, before.direction_faults(from, to), now.direction_faults(from, to))
+        commands_for_direction(from, to, before.direction_faults(from, to), now.direction_faults(from, to))
     };
     lane(a, b).into_iter().chain(lane(b, a)).collect()
 }
 
 /// Packets are dropped where they arrive, and slowed where they leave.
-fn changes(from: &LinkEnd, to: &LinkEnd, before: DirectionFaults, now: DirectionFaults) -> Vec<String> {
+fn commands_for_direction(from: &LinkEnd, to: &LinkEnd, before: DirectionFaults, now: DirectionFaults) -> Vec<String> {
     let rule = |was: bool, is: bool, what: &str| {
         let flag = if is { "-I" } else { "-D" };
         (was != is).then(|| format!("on {to}: iptables {flag} INPUT -s {from} {what}"))
@@ -24,9 +24,9 @@ fn changes(from: &LinkEnd, to: &LinkEnd, before: DirectionFaults, now: Direction
         .collect()
 }
 
-fn netem_command(from: &LinkEnd, lane: DirectionFaults) -> String {
-    let delay = lane.slow.map_or(String::new(), |slow| format!(" delay {}us {}us", slow.delay_us, slow.jitter_us));
-    let rate = lane.rate.map_or(String::new(), |bytes| format!(" rate {bytes}bps"));
+fn netem_command(from: &LinkEnd, faults: DirectionFaults) -> String {
+    let delay = faults.slow.map_or(String::new(), |slow| format!(" delay {}us {}us", slow.delay_us, slow.jitter_us));
+    let rate = faults.rate.map_or(String::new(), |bytes| format!(" rate {bytes}bps"));
     if delay.is_empty() && rate.is_empty() {
         return format!("on {from}: tc qdisc del dev eth0 root");
     }
@@ -64,7 +64,7 @@ mod tests {
             ),
             (&link(&[slow]), &healthy, "on p: tc qdisc del dev eth0 root"),
         ] {
-            assert_eq!(commands(&ends, before, now), [command]);
+            assert_eq!(commands_for_fault_change(&ends, before, now), [command]);
         }
     }
 }

@@ -13,7 +13,7 @@ use futures_util::future::try_join;
 use tokio::time::{Instant, sleep};
 
 use crate::drive::member::{slots, standby};
-use crate::drive::polling::poll;
+use crate::drive::polling::poll_until_accepted;
 use crate::drive::subscriptions::failover;
 use crate::drive::{ActionResult, Context, Failure, Operation, Result, link, node};
 use crate::model::basics::terms::Stream;
@@ -95,10 +95,10 @@ struct RejoinRun<'a, R: Runtime> {
 
 pub async fn rejoin(op: &Operation<impl Runtime>, request: Rejoin<'_>) -> ActionResult {
     let done = run_rejoin(op, request).await;
-    op.lab.phase(request.node, "").await;
+    op.lab.show_node_activity(request.node, "").await;
     let done = done?;
-    failover::sync_slots(&op.lab, request.source);
-    op.lab.sample_all().await;
+    failover::spawn_slot_sync(&op.lab, request.source);
+    op.lab.sample_all_nodes().await;
     Ok(OpOutput::Rejoined(done))
 }
 
@@ -106,20 +106,20 @@ pub async fn rejoin(op: &Operation<impl Runtime>, request: Rejoin<'_>) -> Action
 pub async fn follow_without_rewind(op: &Operation<impl Runtime>, node: &NodeName, source: &NodeName) -> Result<()> {
     let histories = HistoryPair::default();
     let back = RejoinRun::new(op, node, source, &histories, read_settings(&op.lab, node).await?).await?;
-    back.put_files().await?;
-    let done = back.start().await;
-    op.lab.phase(node, "").await;
+    back.write_standby_config_files().await?;
+    let done = back.start_and_wait_for_streaming().await;
+    op.lab.show_node_activity(node, "").await;
     done
 }
 
 async fn run_rejoin(op: &Operation<impl Runtime>, request: Rejoin<'_>) -> Result<Rejoined> {
     let Rejoin { node, source, method, histories, clients } = request;
-    op.lab.phase(node, "stopping").await;
+    op.lab.show_node_activity(node, "stopping").await;
     stop_node(op, node).await?;
-    let source_control = op.lab.control(source)?;
+    let source_control = op.lab.control_connection(source)?;
     let slot = sql::create_slots(&[node.as_str()]);
-    op.steps.sql(source, sql::CHECKPOINT);
-    op.steps.sql(source, &slot);
+    op.steps.record_sql(source, sql::CHECKPOINT);
+    op.steps.record_sql(source, &slot);
     let prepare_source = async {
         source_control.checkpoint().await?;
         Ok(source_control.execute(&slot).await?)
@@ -128,13 +128,13 @@ async fn run_rejoin(op: &Operation<impl Runtime>, request: Rejoin<'_>) -> Result
     // Reading a file from a container takes about 125 ms, so prepare the source concurrently.
     let (settings, ()) = try_join(read_settings(&op.lab, node), prepare_source).await.map_err(is_down)?;
     let back = RejoinRun::new(op, node, source, histories, settings).await.map_err(is_down)?;
-    let found = match back.count(clients).await {
+    let found = match back.count_diverged_rows(clients).await {
         Ok(found) => found,
         Err(Failure(why)) if method == Some(RejoinMethod::Rebuild) => Err(why),
         // The rows may be fine though they could not be counted: only `rejoin NODE rebuild` may discard them.
         Err(why) => {
             // If the user starts the node, it is a normal standby.
-            back.put_files().await?;
+            back.write_standby_config_files().await?;
             return Err(Failure(format!(
                 "its rows could not be counted: {why}; {node} stays down with its data intact. `rejoin {node}` tries again, \
                  `rejoin {node} rebuild` discards its rows uncounted"
@@ -150,7 +150,7 @@ async fn run_rejoin(op: &Operation<impl Runtime>, request: Rejoin<'_>) -> Result
         Ok(Divergence::SourceSwitched(at) | Divergence::Diverged(at)) => at,
         _ => None,
     };
-    let (route, detour) = back.return_to_source(&found, divergence, source_end, method).await?;
+    let (route, detour) = back.rejoin_by_best_method(&found, divergence, source_end, method).await?;
     let end = found.as_ref().ok().map(|found| found.end);
     Ok(Rejoined {
         method: route,
@@ -173,7 +173,7 @@ async fn find_divergence(
     let divergence = match found {
         Ok(found) => match histories.divergence(found.timeline, sample.timeline) {
             Ok(Divergence::SourceSwitched(_)) => {
-                let forks = source.forks(sample.timeline).await?;
+                let forks = source.ancestor_fork_points(sample.timeline).await?;
                 Ok(Divergence::SourceSwitched(
                     forks.into_iter().find(|(left, _)| *left == found.timeline).map(|(_, at)| at),
                 ))
@@ -186,7 +186,7 @@ async fn find_divergence(
 }
 
 /// The file in the node's private directory that names the program modifying its data directory; empty: none.
-fn job_marker(program: &str) -> NodeFile {
+fn running_program_file(program: &str) -> NodeFile {
     NodeFile { path: NodePath::Private("half-way".to_owned()), text: program.to_owned() }
 }
 
@@ -195,9 +195,9 @@ async fn stop_node(op: &Operation<impl Runtime>, node: &NodeName) -> Result<()> 
     if !runtime.is_up(node).await? {
         return Ok(());
     }
-    op.steps.node(node, "stop", "pg_ctl stop -m fast");
+    op.steps.record_container_command(node, "stop", "pg_ctl stop -m fast");
     if runtime.stop(node, STOP_TIMEOUT).await.is_err() {
-        op.steps.node(node, "kill", "kill -9: it did not stop in time");
+        op.steps.record_container_command(node, "kill", "kill -9: it did not stop in time");
         runtime.kill(node).await?;
     }
     Ok(())
@@ -205,9 +205,9 @@ async fn stop_node(op: &Operation<impl Runtime>, node: &NodeName) -> Result<()> 
 
 /// The node's own settings, from its files, and why its rows can't be read, if so.
 async fn read_settings(lab: &Context<impl Runtime>, node: &NodeName) -> Result<(Vec<Setting>, Option<String>)> {
-    let (settings, marker) = (NodePath::Data(conf::AUTO_CONF.to_owned()), job_marker("").path);
+    let (settings, marker) = (NodePath::Data(conf::AUTO_CONF.to_owned()), running_program_file("").path);
     let (text, program) = try_join(lab.runtime.read(node, &settings), lab.runtime.read(node, &marker)).await?;
-    let own = |text: &str| failover::before_holding(lab, node, conf::own_settings(text));
+    let own = |text: &str| failover::settings_without_sync_pause(lab, node, conf::parse_own_settings(text));
     let damage = match (&text, program.filter(|program| !program.is_empty())) {
         (None, _) => "there is no database in it".to_owned(),
         (_, Some(program)) => {
@@ -243,23 +243,23 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
         histories: &'a HistoryPair,
         (own, damage): (Vec<Setting>, Option<String>),
     ) -> Result<Self> {
-        let own = conf::at_least(own, &op.lab.control(source)?.altered_limits().await?);
-        let from = link::open(&op.lab, node, source).await?;
+        let own = conf::raise_limits_to(own, &op.lab.control_connection(source)?.altered_limit_settings().await?);
+        let from = link::open_link_to_upstream(&op.lab, node, source).await?;
         Ok(Self { op, node, source, histories, from, own, damage, other_slots: OnceLock::new() })
     }
 
     /// Starts the node as a standby without an upstream, reads its rows, and stops it. The outer error says nothing about the rows.
-    async fn count(&self, clients: &RangeInclusive<u32>) -> Result<CountResult> {
+    async fn count_diverged_rows(&self, clients: &RangeInclusive<u32>) -> Result<CountResult> {
         if let Some(damage) = &self.damage {
             return Ok(Err(damage.clone()));
         }
         let (lab, node) = (&self.op.lab, self.node);
-        lab.phase(node, "counting, cut off").await;
-        let files = conf::isolated_files(node, &lab.settings(), &self.own);
-        self.op.steps.files(node, &files);
-        self.op
-            .steps
-            .note(format!("{node}: started, as a standby with no upstream that accepts only the lab's connections"));
+        lab.show_node_activity(node, "counting, cut off").await;
+        let files = conf::isolated_standby_files(node, &lab.settings(), &self.own);
+        self.op.steps.record_written_files(node, &files);
+        self.op.steps.record_note(format!(
+            "{node}: started, as a standby with no upstream that accepts only the lab's connections"
+        ));
         let found = self.compare_rows(&files, clients).await;
         if lab.runtime.stop(node, STOP_TIMEOUT).await.is_err() {
             lab.runtime.kill(node).await?;
@@ -269,19 +269,19 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
 
     async fn compare_rows(&self, files: &[NodeFile], clients: &RangeInclusive<u32>) -> Result<CountResult> {
         let (lab, node) = (&self.op.lab, self.node);
-        lab.runtime.start_to_rework(node, files).await?;
-        let (sample, own) = match self.own_rows(&lab.refresh_control(node).await?).await {
+        lab.runtime.start_temporarily(node, files).await?;
+        let (sample, own) = match self.read_rejoining_node_rows(&lab.refresh_control(node).await?).await {
             Ok(own) => own,
             // A server that ended with an error of its own has no rows to read. One that was killed, or lost its container, still has them.
-            Err(Failure(why)) if lab.runtime.has_failed(node).await? => return Ok(Err(why)),
+            Err(Failure(why)) if lab.runtime.has_server_exited_with_error(node).await? => return Ok(Err(why)),
             Err(why) => return Err(why),
         };
-        match (own, lab.control(self.source)?.read_rows().await?) {
+        match (own, lab.control_connection(self.source)?.read_visible_writes().await?) {
             (
                 NodeReading::Rows { present: own, system_identifier, .. },
                 NodeReading::Rows { present: source, system_identifier: wanted, .. },
             ) if system_identifier == wanted => {
-                let mut only = ledger::minus(&own, &source);
+                let mut only = ledger::ids_difference(&own, &source);
                 only.retain(|client, _| clients.contains(client));
                 Ok(Ok(LocalData { only, timeline: sample.timeline, end: sample.wal }))
             }
@@ -289,17 +289,17 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
         }
     }
 
-    async fn own_rows(&self, control: &Control) -> Result<(Sample, NodeReading)> {
+    async fn read_rejoining_node_rows(&self, control: &Control) -> Result<(Sample, NodeReading)> {
         let lab = &self.op.lab;
         node::wait_until_ready(lab, self.node, control).await?;
         let sample = sample_when_stable(control).await?;
-        self.other_slots.get_or_init(|| slots::own_and_others(lab, &sample).1);
-        failover::drop_slots(lab, control).await?;
-        Ok((sample, control.read_rows().await?))
+        self.other_slots.get_or_init(|| slots::lab_and_foreign_slot_names(lab, &sample).1);
+        failover::drop_subscriber_slots(lab, control).await?;
+        Ok((sample, control.read_visible_writes().await?))
     }
 
     /// Rejoins the node with the fastest method that works, or the requested one. The text says why a faster method failed.
-    async fn return_to_source(
+    async fn rejoin_by_best_method(
         &self,
         found: &CountResult,
         divergence: Result<Divergence, String>,
@@ -333,7 +333,7 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
                 }
             }
         };
-        self.rebuild(has).await?;
+        self.rebuild_from_base_backup(has).await?;
         Ok((RejoinedBy::Rebuilt, detour))
     }
 
@@ -344,19 +344,19 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
     /// Rewinds the node if necessary, and makes it follow its source. Whatever fails, the node is no primary afterwards.
     async fn rewind_and_follow(&self, route: RejoinedBy) -> Result<()> {
         if route == RejoinedBy::Rewound {
-            self.op.lab.phase(self.node, "pg_rewind").await;
+            self.op.lab.show_node_activity(self.node, "pg_rewind").await;
             // The data directory is overwritten: the node's own settings may exist nowhere else then.
-            let before = vec![job_marker("pg_rewind"), conf::saved_settings_file(&self.own)];
-            let job = NodeJob { before, after: self.files_after_job()?, ..conf::rewind_job(&self.from) };
-            if let Err(failure) = standby::run_job(self.op, self.node, &job).await {
+            let before = vec![running_program_file("pg_rewind"), conf::saved_settings_file(&self.own)];
+            let job = NodeJob { before, after: self.config_files_after_program()?, ..conf::rewind_job(&self.from) };
+            if let Err(failure) = standby::run_postgres_program(self.op, self.node, &job).await {
                 // pg_rewind may have removed standby.signal and copied the source's settings, even if it failed half-way.
-                self.put_files().await?;
+                self.write_standby_config_files().await?;
                 return Err(failure);
             }
         } else {
-            self.put_files().await?;
+            self.write_standby_config_files().await?;
         }
-        let started = self.start().await;
+        let started = self.start_and_wait_for_streaming().await;
         if started.is_err() {
             stop_node(self.op, self.node).await?;
         }
@@ -364,67 +364,68 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
     }
 
     /// The files of a normal standby.
-    fn files(&self) -> Result<Vec<NodeFile>> {
-        let mut files = standby::files(&self.op.lab, self.node, &self.from, &self.own)?;
+    fn standby_config_files(&self) -> Result<Vec<NodeFile>> {
+        let mut files = standby::build_config_files(&self.op.lab, self.node, &self.from, &self.own)?;
         files.push(conf::hba_file());
         Ok(files)
     }
 
-    fn files_after_job(&self) -> Result<Vec<NodeFile>> {
-        Ok([self.files()?, vec![job_marker("")]].concat())
+    fn config_files_after_program(&self) -> Result<Vec<NodeFile>> {
+        Ok([self.standby_config_files()?, vec![running_program_file("")]].concat())
     }
 
-    async fn put_files(&self) -> Result<()> {
-        Ok(self.op.lab.runtime.put(self.node, &self.files()?).await?)
+    async fn write_standby_config_files(&self) -> Result<()> {
+        Ok(self.op.lab.runtime.write_files(self.node, &self.standby_config_files()?).await?)
     }
 
-    async fn rebuild(&self, has: RemainingData) -> Result<()> {
+    async fn rebuild_from_base_backup(&self, remaining_data: RemainingData) -> Result<()> {
         let (lab, node) = (&self.op.lab, self.node);
-        lab.phase(node, "pg_basebackup").await;
+        lab.show_node_activity(node, "pg_basebackup").await;
         // The slot may have been lost while another method was tried.
-        lab.control(self.source)?.execute(&sql::create_slots(&[node.as_str()])).await?;
-        let (before, after) = (vec![conf::saved_settings_file(&self.own)], self.files_after_job()?);
+        lab.control_connection(self.source)?.execute(&sql::create_slots(&[node.as_str()])).await?;
+        let (before, after) = (vec![conf::saved_settings_file(&self.own)], self.config_files_after_program()?);
         let job = NodeJob { before, after, replaces_data: true, ..conf::base_backup_job(&self.from) };
-        if let Err(why) = standby::run_job(self.op, node, &job).await {
+        if let Err(why) = standby::run_postgres_program(self.op, node, &job).await {
             // The job may have failed while the copy replaced the old data directory.
             let gone = lab.runtime.read(node, &NodePath::Data(conf::AUTO_CONF.to_owned())).await?.is_none();
-            let has = if gone { RemainingData::Nothing } else { has };
+            let has = if gone { RemainingData::Nothing } else { remaining_data };
             if has != RemainingData::Nothing {
                 // Its files let only the lab in: if the user starts it, it must be a normal standby.
-                self.put_files().await?;
+                self.write_standby_config_files().await?;
             }
             let left = has.describe(node);
             return Err(Failure(format!("{why}; {left}. {node} stays down, `rejoin {node}` tries again")));
         }
-        self.op.steps.note(format!("{node}: the copy replaces its data directory"));
-        self.start().await
+        self.op.steps.record_note(format!("{node}: the copy replaces its data directory"));
+        self.start_and_wait_for_streaming().await
     }
 
     /// Starts the node as a standby; returns when it streams.
-    async fn start(&self) -> Result<()> {
+    async fn start_and_wait_for_streaming(&self) -> Result<()> {
         let Self { op, node, source, .. } = *self;
         let lab = &op.lab;
-        lab.phase(node, "starting").await;
-        op.steps
-            .note(format!("{node}: standby.signal, its own name and settings, primary_conninfo to {source}; started"));
+        lab.show_node_activity(node, "starting").await;
+        op.steps.record_note(format!(
+            "{node}: standby.signal, its own name and settings, primary_conninfo to {source}; started"
+        ));
         lab.runtime.start(node).await?;
         let control = lab.refresh_control(node).await?;
-        link::dial(lab, node).await?;
+        link::point_relays_at_node(lab, node).await?;
         node::wait_until_ready(lab, node, &control).await?;
         standby::wait_for_streaming(lab, node, source, STREAM_TIMEOUT).await?;
         self.wait_for_timeline(&control).await?;
         standby::change_upstream(op, node, source).await;
         control.alter_system(standby::RETRY_INTERVAL, None).await?;
-        slots::clean_up(lab, node, source, self.other_slots.get().map_or(&[], Vec::as_slice)).await
+        slots::drop_stale_standby_slots(lab, node, source, self.other_slots.get().map_or(&[], Vec::as_slice)).await
     }
 
     /// Waits for the source's timeline: right after a promotion a rewind that did nothing streams, too, for a moment (facts, "Speed").
     async fn wait_for_timeline(&self, control: &Control) -> Result<()> {
         let Self { op, node, source, histories, .. } = *self;
-        let wanted = op.lab.control(source)?.sample().await?.timeline;
+        let wanted = op.lab.control_connection(source)?.sample().await?.timeline;
         let streams = |now: &Sample| now.receiver.as_ref().is_some_and(|receiver| receiver.status == Stream::Streaming);
         let follows = |now: &Sample| now.timeline == wanted && streams(now);
-        let sample = poll(STREAM_TIMEOUT, QUIET_PERIOD / 5, || control.sample(), follows).await?;
+        let sample = poll_until_accepted(STREAM_TIMEOUT, QUIET_PERIOD / 5, || control.sample(), follows).await?;
         let own = histories.describe_timeline(sample.timeline);
         if sample.timeline != wanted {
             let wanted = histories.describe_timeline(wanted);

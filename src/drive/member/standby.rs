@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::drive::polling::{POLL_INTERVAL, poll_until};
+use crate::drive::polling::{POLL_INTERVAL, poll_until_true};
 use crate::drive::subscriptions::failover;
 use crate::drive::{Context, Failure, Operation, Result, link};
 use crate::model::NodeName;
@@ -25,15 +25,20 @@ const SLOT_RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 const BLOCKED_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const BLOCKED_TIMEOUT: Duration = Duration::from_secs(50);
 
-pub fn files(lab: &Context<impl Nodes>, node: &NodeName, from: &Upstream, own: &[Setting]) -> Result<Vec<NodeFile>> {
-    let mut own = failover::hold_slot_sync(lab, node, own.to_vec());
+pub fn build_config_files(
+    lab: &Context<impl Nodes>,
+    node: &NodeName,
+    from: &Upstream,
+    own: &[Setting],
+) -> Result<Vec<NodeFile>> {
+    let mut own = failover::settings_with_slot_sync_paused(lab, node, own.to_vec());
     own.push(Setting::new(RETRY_INTERVAL, STARTUP_RETRY_INTERVAL)?);
-    Ok(conf::standby_files(node, from, &lab.passfile(node), &lab.passwords, &lab.settings(), &own))
+    Ok(conf::standby_files(node, from, &lab.passfile_path(node), &lab.passwords, &lab.settings(), &own))
 }
 
 /// Runs a PostgreSQL program for a node, and shows it among the steps.
-pub async fn run_job(op: &Operation<impl Provision>, node: &NodeName, job: &NodeJob) -> Result<()> {
-    op.steps.program(node, job);
+pub async fn run_postgres_program(op: &Operation<impl Provision>, node: &NodeName, job: &NodeJob) -> Result<()> {
+    op.steps.record_program_run(node, job);
     let done = op.lab.runtime.run(node, job).await?;
     if done.code == Some(0) {
         return Ok(());
@@ -43,9 +48,9 @@ pub async fn run_job(op: &Operation<impl Provision>, node: &NodeName, job: &Node
 }
 
 /// Points a standby to an upstream; returns its `primary_conninfo`. `primary_slot_name` never changes: the slot has one name on every upstream.
-pub async fn point(lab: &Context<impl Nodes>, standby: &NodeName, from: &Upstream) -> Result<String> {
-    let conninfo = conf::primary_conninfo(standby, from, &lab.passfile(standby));
-    lab.control(standby)?.alter_system(CONNINFO, Some(&conninfo)).await?;
+pub async fn set_primary_conninfo(lab: &Context<impl Nodes>, standby: &NodeName, from: &Upstream) -> Result<String> {
+    let conninfo = conf::primary_conninfo(standby, from, &lab.passfile_path(standby));
+    lab.control_connection(standby)?.alter_system(CONNINFO, Some(&conninfo)).await?;
     Ok(conninfo)
 }
 
@@ -53,11 +58,11 @@ pub async fn point(lab: &Context<impl Nodes>, standby: &NodeName, from: &Upstrea
 /// keep WAL for it. If that server is down, the slot is dropped when it rejoins as a standby.
 pub async fn change_upstream(op: &Operation<impl Nodes>, standby: &NodeName, upstream: &NodeName) {
     let Some(old) = op.lab.set_upstream(standby, Some(upstream)) else { return };
-    link::remove(&op.lab, standby, &old);
-    let Ok(control) = op.lab.control(&old) else { return };
-    op.steps.sql(&old, sql::drop_slot(standby.as_str()));
+    link::remove_link(&op.lab, standby, &old);
+    let Ok(control) = op.lab.control_connection(&old) else { return };
+    op.steps.record_sql(&old, sql::drop_slot(standby.as_str()));
     if let Err(why) = drop_slot(&control, standby.as_str()).await {
-        op.steps.note(format!("{old} keeps the slot {standby}: {why}"));
+        op.steps.record_note(format!("{old} keeps the slot {standby}: {why}"));
     }
 }
 
@@ -67,9 +72,9 @@ pub async fn drop_slot(control: &Control, slot: &str) -> Result<()> {
     let end = Instant::now() + SLOT_RELEASE_TIMEOUT;
     loop {
         match control.execute(&sql::drop_slot(slot)).await {
-            Err(error) if error.code() == Some(OBJECT_IN_USE) && Instant::now() < end => {
+            Err(error) if error.sqlstate() == Some(OBJECT_IN_USE) && Instant::now() < end => {
                 sleep(POLL_INTERVAL).await;
-                control.execute(&sql::free_slot(slot)).await?;
+                control.execute(&sql::terminate_slot_holder(slot)).await?;
             }
             done => return Ok(done?),
         }
@@ -82,12 +87,12 @@ pub async fn wait_for_streaming(
     upstream: &NodeName,
     limit: Duration,
 ) -> Result<()> {
-    let (control, names) = (lab.control(upstream)?, [standby.to_string()]);
+    let (control, names) = (lab.control_connection(upstream)?, [standby.to_string()]);
     let arrivals = link::connection_count(lab, standby, upstream);
-    if poll_until(limit, POLL_INTERVAL, || control.streams_to(&names)).await? {
+    if poll_until_true(limit, POLL_INTERVAL, || control.is_streaming_to_all(&names)).await? {
         return Ok(());
     }
-    Err(link::blocked(lab, standby, upstream, arrivals)
+    Err(link::firewall_failure(lab, standby, upstream, arrivals)
         .unwrap_or_else(|| stream_timeout_error(standby, upstream, limit)))
 }
 
@@ -101,12 +106,12 @@ pub async fn detect_blocked_startup(lab: &Context<impl Nodes>, name: &NodeName, 
     let started = Instant::now();
     loop {
         sleep(BLOCKED_CHECK_INTERVAL).await;
-        let Ok(control) = lab.control(upstream) else { continue };
+        let Ok(control) = lab.control_connection(upstream) else { continue };
         let Ok(writer) = control.query_value::<String>(sql::OPEN_WRITER).await else { continue };
         let why = format!("{name} accepts no connections until a transaction on {upstream} has ended: {writer}");
         if started.elapsed() >= BLOCKED_TIMEOUT {
             return Failure(why);
         }
-        lab.phase(name, &why).await;
+        lab.show_node_activity(name, &why).await;
     }
 }

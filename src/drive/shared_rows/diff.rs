@@ -44,41 +44,46 @@ pub struct TableDiff<'a> {
 }
 
 /// Compares a table once all writes in flight have arrived.
-pub async fn table(op: &Operation<impl Nodes>, pair: &ReplicationPair, table: &str) -> ActionResult {
-    let mut compared = compare(op, pair, table).await?;
+pub async fn diff_table(op: &Operation<impl Nodes>, pair: &ReplicationPair, table: &str) -> ActionResult {
+    let mut compared = compare_table_copies(op, pair, table).await?;
     let differences = compared.first_differences().await?;
     Ok(OpOutput::Diffed(DiffResult { other_tables: differences, ..compared.result }))
 }
 
-pub async fn compare<'a>(op: &Operation<impl Nodes>, pair: &'a ReplicationPair, table: &str) -> Result<TableDiff<'a>> {
+pub async fn compare_table_copies<'a>(
+    op: &Operation<impl Nodes>,
+    pair: &'a ReplicationPair,
+    table: &str,
+) -> Result<TableDiff<'a>> {
     let lab = &op.lab;
-    let (mut sides, shared) = tables::open(lab, &pair.nodes, table).await?;
-    let key = sides[0].query(&fingerprints::key_of(&shared.name)).await?;
+    let (mut sides, shared) = tables::open_shared_table(lab, &pair.nodes, table).await?;
+    let key = sides[0].query(&fingerprints::primary_key_query(&shared.name)).await?;
     let fingerprint = Fingerprint::new(&shared.name, &shared.columns, &key);
-    let bounds = sides[0].query(&fingerprint.bounds()).await?;
+    let bounds = sides[0].query(&fingerprint.part_bounds_query()).await?;
     let bounds: Vec<String> = bounds.into_iter().filter_map(|row| row.into_iter().next()?).collect();
     for node in &pair.nodes {
-        op.steps.sql(node, fingerprint.parts(&bounds, &(0..bounds.len() + 1)));
+        op.steps.record_sql(node, fingerprint.part_checksums_query(&bounds, &(0..bounds.len() + 1)));
     }
-    let result = DiffResult { drained: drain(lab, &sides).await, ..DiffResult::default() };
+    let result = DiffResult { drained: wait_which_writes_arrive(lab, &sides).await, ..DiffResult::default() };
     let mut compared = TableDiff { sides, fingerprint, bounds, differing_keys: Vec::new(), result };
     if compared.result.drained == [true; 2] {
-        compared.compare_parts(lab).await?;
+        compared.compare_part_checksums(lab).await?;
     }
     Ok(compared)
 }
 
 impl TableDiff<'_> {
-    async fn compare_parts(&mut self, lab: &Context<impl Nodes>) -> Result<()> {
+    async fn compare_part_checksums(&mut self, lab: &Context<impl Nodes>) -> Result<()> {
         let (mut here, mut there) = (PartChecksums::new(), PartChecksums::new());
         let at_once = if lab.has_write_load() { PARTS_PER_BATCH } else { usize::MAX };
         let mut took = Duration::ZERO;
-        for parts in self.fingerprint.batches(&self.bounds, at_once) {
+        for parts in self.fingerprint.part_batches(&self.bounds, at_once) {
             sleep(took * THROTTLE_FACTOR).await;
             let started = Instant::now();
-            let [mine, theirs] = query_both(&mut self.sides, &self.fingerprint.parts(&self.bounds, &parts)).await?;
-            here.extend(sums(&mine));
-            there.extend(sums(&theirs));
+            let [mine, theirs] =
+                query_both(&mut self.sides, &self.fingerprint.part_checksums_query(&self.bounds, &parts)).await?;
+            here.extend(parse_part_checksums(&mine));
+            there.extend(parse_part_checksums(&theirs));
             took = if at_once == PARTS_PER_BATCH { started.elapsed() } else { Duration::ZERO };
         }
         let parts: BTreeSet<usize> = here.keys().chain(there.keys()).copied().collect();
@@ -101,15 +106,15 @@ impl TableDiff<'_> {
 
     /// Reads a slice of a part until each of its rows is known to be equal or not.
     async fn compare_rows(&mut self, lab: &Context<impl Nodes>, part: usize, slice: Slice) -> Result<()> {
-        let text = self.fingerprint.rows(&self.bounds, part, slice);
-        let mut readings = DiffRounds::within(REREAD_TIMEOUT);
+        let text = self.fingerprint.row_hashes_query(&self.bounds, part, slice);
+        let mut readings = DiffRounds::with_time_limit(REREAD_TIMEOUT);
         loop {
-            let [mut here, mut there] = query_both(&mut self.sides, &text).await?.map(hashes);
+            let [mut here, mut there] = query_both(&mut self.sides, &text).await?.map(parse_row_hashes);
             let keys: BTreeSet<i64> = here.keys().chain(there.keys()).copied().collect();
             let mut rows: Vec<_> = keys.into_iter().map(|key| (key, here.remove(&key), there.remove(&key))).collect();
             let identical = rows.extract_if(.., |(_, mine, theirs)| mine == theirs).count() as u64;
-            let moving = readings.keep_differing(&mut rows, Clone::clone);
-            if readings.is_finished(moving) || drain(lab, &self.sides).await != [true; 2] {
+            let moving = readings.drop_and_count_changing_rows(&mut rows, Clone::clone);
+            if readings.is_finished(moving) || wait_which_writes_arrive(lab, &self.sides).await != [true; 2] {
                 self.result.identical += identical;
                 self.result.differing += rows.len() as u64;
                 self.result.changing += moving;
@@ -126,9 +131,10 @@ impl TableDiff<'_> {
         let mut all = Vec::new();
         for (part, keys) in &self.differing_keys {
             let keys = &keys[..keys.len().min(MAX_ROWS_SHOWN - all.len())];
-            let both = query_both(&mut self.sides, &self.fingerprint.texts(&self.bounds, *part, keys)).await?;
+            let both =
+                query_both(&mut self.sides, &self.fingerprint.row_texts_query(&self.bounds, *part, keys)).await?;
             for key in keys {
-                let sides = both.each_ref().map(|rows| key_and_row(rows, *key));
+                let sides = both.each_ref().map(|rows| find_key_and_row_by_hash(rows, *key));
                 let key = sides.iter().flatten().map(|(key, _)| key.clone()).next().unwrap_or_default();
                 all.push(OtherRowDifference { key, sides: sides.map(|side| side.map(|(_, row)| row)) });
             }
@@ -141,12 +147,12 @@ impl TableDiff<'_> {
 }
 
 /// For each side, whether its writes have reached the other.
-async fn drain(lab: &Context<impl Nodes>, [a, b]: &[TableSession<'_>; 2]) -> [bool; 2] {
-    let there = markers::drain(lab, a.name, b.name, DRAIN_TIMEOUT).await.is_ok();
-    [there, markers::drain(lab, b.name, a.name, DRAIN_TIMEOUT).await.is_ok()]
+async fn wait_which_writes_arrive(lab: &Context<impl Nodes>, [a, b]: &[TableSession<'_>; 2]) -> [bool; 2] {
+    let there = markers::wait_until_writes_arrive(lab, a.name, b.name, DRAIN_TIMEOUT).await.is_ok();
+    [there, markers::wait_until_writes_arrive(lab, b.name, a.name, DRAIN_TIMEOUT).await.is_ok()]
 }
 
-fn sums(rows: &TextRows) -> PartChecksums {
+fn parse_part_checksums(rows: &TextRows) -> PartChecksums {
     let part = |row: &Vec<Option<String>>| {
         let [Some(part), Some(count), Some(sum)] = row.as_slice() else { return None };
         Some((part.parse().ok()?, (count.parse().ok()?, sum.clone())))
@@ -154,7 +160,7 @@ fn sums(rows: &TextRows) -> PartChecksums {
     rows.iter().filter_map(part).collect()
 }
 
-fn hashes(rows: TextRows) -> RowHashes {
+fn parse_row_hashes(rows: TextRows) -> RowHashes {
     let mut all = RowHashes::new();
     for row in rows {
         let numbers: Vec<i64> = row.iter().flatten().filter_map(|number| number.parse().ok()).collect();
@@ -166,7 +172,7 @@ fn hashes(rows: TextRows) -> RowHashes {
 }
 
 /// The texts of the key with this hash and of its row.
-fn key_and_row(rows: &TextRows, hash: i64) -> Option<(String, String)> {
+fn find_key_and_row_by_hash(rows: &TextRows, hash: i64) -> Option<(String, String)> {
     let row = rows.iter().find(|row| row[0] == Some(hash.to_string()))?;
     let times = row[3].as_deref().filter(|times| *times != "1");
     let times = times.map_or(String::new(), |times| format!(", {times} times"));

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::drive::polling::{POLL_INTERVAL, poll_until};
+use crate::drive::polling::{POLL_INTERVAL, poll_until_true};
 use crate::drive::{Context, Failure, Result};
 use crate::model::NodeName;
 use crate::runtime::Nodes;
@@ -17,10 +17,19 @@ use crate::runtime::Nodes;
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Waits until everything that one server has written by now has reached another.
-pub async fn drain(lab: &Context<impl Nodes>, from: &NodeName, to: &NodeName, limit: Duration) -> Result<()> {
-    let (source, target, started) = (lab.control(from)?, lab.control(to)?, Instant::now());
-    let mark = source.write_marker(from).await?;
-    if !poll_until(limit.saturating_sub(started.elapsed()), POLL_INTERVAL, || target.has_marker(from, &mark)).await? {
+pub async fn wait_until_writes_arrive(
+    lab: &Context<impl Nodes>,
+    from: &NodeName,
+    to: &NodeName,
+    limit: Duration,
+) -> Result<()> {
+    let (source, target, started) = (lab.control_connection(from)?, lab.control_connection(to)?, Instant::now());
+    let mark = source.write_catch_up_token(from).await?;
+    if !poll_until_true(limit.saturating_sub(started.elapsed()), POLL_INTERVAL, || {
+        target.has_catch_up_token(from, &mark)
+    })
+    .await?
+    {
         return Err(Failure(format!("writes of {from} did not arrive within {} s", limit.as_secs())));
     }
     Ok(())
@@ -34,18 +43,18 @@ pub struct DiffRounds<V> {
 }
 
 impl<V: Ord> DiffRounds<V> {
-    pub fn within(limit: Duration) -> Self {
+    pub fn with_time_limit(limit: Duration) -> Self {
         Self { end: Instant::now() + limit, before: BTreeSet::new() }
     }
 
     /// Of the rows that are unequal in this reading, keeps those that differ. Returns the number of the others: they are still changing.
-    pub fn keep_differing<T>(&mut self, unequal: &mut Vec<T>, versions: impl Fn(&T) -> V) -> u64 {
+    pub fn drop_and_count_changing_rows<T>(&mut self, unequal: &mut Vec<T>, versions: impl Fn(&T) -> V) -> u64 {
         let before = std::mem::replace(&mut self.before, unequal.iter().map(&versions).collect());
         unequal.extract_if(.., |row| !before.contains(&versions(row))).count() as u64
     }
 
     /// Whether another reading is of no use: no row is changing, or the time is up.
-    pub fn is_finished(&self, changing: u64) -> bool {
-        changing == 0 || Instant::now() > self.end
+    pub fn is_finished(&self, changing_rows: u64) -> bool {
+        changing_rows == 0 || Instant::now() > self.end
     }
 }

@@ -9,14 +9,19 @@ use crate::pg::sql::shared_rows;
 use crate::runtime::Nodes;
 
 /// `keep`: the server whose rows stay, 0 or 1.
-pub async fn table(op: &Operation<impl Nodes>, pair: &ReplicationPair, keep: usize, table: &str) -> ActionResult {
-    let (_, shared) = tables::open(&op.lab, &pair.nodes, table).await?;
+pub async fn resolve_table_differences(
+    op: &Operation<impl Nodes>,
+    pair: &ReplicationPair,
+    winning_side: usize,
+    table: &str,
+) -> ActionResult {
+    let (_, shared) = tables::open_shared_table(&op.lab, &pair.nodes, table).await?;
     if !shared.columns.has_key {
         let why = "it has no primary key, so its rows can't be matched";
         return Err(Failure(format!("{} can't be repaired row by row: {why}", shared.name)));
     }
     let TableDiff { mut sides, fingerprint: print, bounds, differing_keys: odd, result: found } =
-        diff::compare(op, pair, table).await?;
+        diff::compare_table_copies(op, pair, table).await?;
     if found.drained != [true; 2] {
         let [a, b] = &pair.nodes;
         return Err(Failure(format!(
@@ -27,21 +32,21 @@ pub async fn table(op: &Operation<impl Nodes>, pair: &ReplicationPair, keep: usi
     // Another row may have the same value in a unique column there: so all rows are deleted before any is inserted.
     let (mut deletes, mut inserts) = (Vec::new(), Vec::new());
     for (part, keys) in &odd {
-        let rows = shared.rows(print.with_keys(&bounds, *part, keys));
-        let kept = sides[keep].fetch_rows(&rows).await?;
-        deletes.push(rows.delete());
-        inserts.push(rows.insert(&kept));
+        let rows = shared.select_rows_where(print.key_hash_condition(&bounds, *part, keys));
+        let kept = sides[winning_side].fetch_rows(&rows).await?;
+        deletes.push(rows.delete_sql());
+        inserts.push(rows.insert_sql(&kept));
     }
     if !deletes.is_empty() {
         deletes.extend(inserts.into_iter().filter(|text| !text.is_empty()));
         let text = deletes.join("; ");
         // With a lesson's rights: the table's types may call functions that the lesson created.
-        let text = if shared.is_lesson_owned { shared_rows::as_lesson(&text) } else { text };
+        let text = if shared.is_lesson_owned { shared_rows::run_with_lesson_privileges(&text) } else { text };
         // Keys are found by their text, so the session needs the same settings as during the comparison.
         let text = format!("{SESSION}; {text}");
-        let other = &pair.nodes[1 - keep];
-        op.steps.sql(other, shared_rows::without_replication(&text));
-        op.lab.control(other)?.repair(&text).await?;
+        let other = &pair.nodes[1 - winning_side];
+        op.steps.record_sql(other, shared_rows::without_replication(&text));
+        op.lab.control_connection(other)?.execute_without_replication(&text).await?;
     }
-    diff::table(op, pair, table).await
+    diff::diff_table(op, pair, table).await
 }

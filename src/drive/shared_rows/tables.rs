@@ -24,18 +24,21 @@ pub struct TableSession<'a> {
 
 impl TableSession<'_> {
     /// Rows to compare or show: long values are cut.
-    pub async fn query(&mut self, text: &str) -> Result<TextRows> {
-        self.read(text, MAX_VALUE_CHARS).await
+    pub async fn query(&mut self, query_sql: &str) -> Result<TextRows> {
+        self.query_with_value_limit(query_sql, MAX_VALUE_CHARS).await
     }
 
     /// Whole rows, to write them to another server.
     pub async fn fetch_rows(&mut self, rows: &rows::RowSelection) -> Result<TextRows> {
-        let answer = self.read(&rows.select(), usize::MAX).await?;
-        rows::read(&answer).ok_or_else(|| Failure(format!("{}: its rows could not be read", self.name)))
+        let answer = self.query_with_value_limit(&rows.select_sql(), usize::MAX).await?;
+        rows::decode_selected_rows(&answer).ok_or_else(|| Failure(format!("{}: its rows could not be read", self.name)))
     }
 
-    async fn read(&mut self, text: &str, value: usize) -> Result<TextRows> {
-        let answer = self.console.run(text, QueryLimits { rows: usize::MAX, value, time: QUERY_TIMEOUT }).await?;
+    async fn query_with_value_limit(&mut self, query_sql: &str, max_value_len: usize) -> Result<TextRows> {
+        let answer = self
+            .console
+            .run(query_sql, QueryLimits { rows: usize::MAX, value: max_value_len, time: QUERY_TIMEOUT })
+            .await?;
         match answer.results() {
             Ok(mut results) => Ok(results.pop().unwrap_or_default()),
             Err(Some(error)) => Err(Failure(format!("{}: {}", self.name, error.message))),
@@ -54,21 +57,22 @@ pub struct SharedTable {
 }
 
 impl SharedTable {
-    pub fn rows(&self, within: String) -> rows::RowSelection {
-        let columns = self.columns.names().into_iter().map(str::to_owned).collect();
-        rows::RowSelection { table: self.name.clone(), columns, condition: within }
+    pub fn select_rows_where(&self, sql_condition: String) -> rows::RowSelection {
+        let columns = self.columns.column_names().into_iter().map(str::to_owned).collect();
+        rows::RowSelection { table: self.name.clone(), columns, condition: sql_condition }
     }
 }
 
 /// Opens a session on both servers, and looks for a table that both have with the same columns.
-pub async fn open<'a>(
+pub async fn open_shared_table<'a>(
     lab: &Context<impl Nodes>,
     nodes: &'a [NodeName; 2],
     table: &str,
 ) -> Result<([TableSession<'a>; 2], SharedTable)> {
-    let open = |rights| try_join(session(lab, &nodes[0], rights), session(lab, &nodes[1], rights));
+    let open =
+        |rights| try_join(open_table_session(lab, &nodes[0], rights), open_table_session(lab, &nodes[1], rights));
     let mut sessions = open(Privileges::Owner).await?.into();
-    let shared = shared_table(&mut sessions, table).await?;
+    let shared = find_shared_table(&mut sessions, table).await?;
     if shared.is_lesson_owned {
         // The table's types may call functions: they get no more rights than the lesson has.
         sessions = open(Privileges::Lesson(&lab.passwords.lesson)).await?.into();
@@ -76,12 +80,13 @@ pub async fn open<'a>(
     Ok((sessions, shared))
 }
 
-async fn session<'a>(
+async fn open_table_session<'a>(
     lab: &Context<impl Nodes>,
     name: &'a NodeName,
     rights: Privileges<'_>,
 ) -> Result<TableSession<'a>> {
-    let mut session = TableSession { name, console: lab.control(name)?.console(rights, QUERY_TIMEOUT).await? };
+    let mut session =
+        TableSession { name, console: lab.control_connection(name)?.open_console(rights, QUERY_TIMEOUT).await? };
     session.query(SESSION).await?;
     Ok(session)
 }
@@ -90,8 +95,8 @@ pub async fn query_both([a, b]: &mut [TableSession<'_>; 2], text: &str) -> Resul
     Ok(try_join(a.query(text), b.query(text)).await?.into())
 }
 
-async fn shared_table(sessions: &mut [TableSession<'_>; 2], table: &str) -> Result<SharedTable> {
-    let [here, there] = query_both(sessions, tables::ALL).await?.map(|rows| tables::read(&rows));
+async fn find_shared_table(sessions: &mut [TableSession<'_>; 2], table: &str) -> Result<SharedTable> {
+    let [here, there] = query_both(sessions, tables::ALL).await?.map(|rows| tables::parse_table_definitions(&rows));
     let [a, b] = sessions.each_ref().map(|session| session.name);
     let names = [table.to_owned(), format!("public.{table}"), format!("replab.{table}")];
     let full = names.iter().find(|name| here.contains_key(*name)).unwrap_or(&names[0]);

@@ -6,26 +6,26 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::drive::polling::{POLL_INTERVAL, poll_until};
-use crate::drive::subscriptions::conninfo;
+use crate::drive::polling::{POLL_INTERVAL, poll_until_true};
+use crate::drive::subscriptions::publisher_conninfo;
 use crate::drive::{ActionResult, Context, Failure, Operation, Result, link};
 use crate::model::lab::messages::OpOutput;
 use crate::model::nodes::sample::Role;
 use crate::model::primaries::subscriptions::ResolvedSubscription;
-use crate::model::{Lsn, NodeName, locked};
+use crate::model::{Lsn, NodeName, lock_ignoring_poison};
 use crate::pg::conf::{SYNC_SLOTS, Setting};
 use crate::pg::control::Control;
 use crate::pg::sql;
 use crate::runtime::Nodes;
 
 const WORKER_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long [`sync_slots`] runs: a rejoining standby may have much to replay first.
+/// How long [`spawn_slot_sync`] runs: a rejoining standby may have much to replay first.
 const SYNC_TIMEOUT: Duration = Duration::from_mins(10);
 /// Its polling interval: the slot sync worker polls five times a second.
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The subscriptions to this node's group. Their publisher is this node, or one that it follows, perhaps through other standbys.
-fn published(lab: &Context<impl Nodes>, node: &NodeName) -> Vec<String> {
+fn subscription_names_to_group(lab: &Context<impl Nodes>, node: &NodeName) -> Vec<String> {
     let most = lab.nodes().len() + 1;
     let upstreams = std::iter::successors(Some(node.clone()), |node| lab.upstream_of(node)).take(most);
     let found = upstreams.map(|node| lab.subscriptions.published_by(&node)).find(|placed| !placed.is_empty());
@@ -33,10 +33,10 @@ fn published(lab: &Context<impl Nodes>, node: &NodeName) -> Vec<String> {
 }
 
 /// Creates the slots of other groups' subscriptions on a promoted standby before clients write there, so that subscribers miss nothing.
-pub async fn create_slots(op: &Operation<impl Nodes>, node: &NodeName) -> Result<()> {
-    let published = published(&op.lab, node);
+pub async fn create_subscriber_slots(op: &Operation<impl Nodes>, node: &NodeName) -> Result<()> {
+    let published = subscription_names_to_group(&op.lab, node);
     if !published.is_empty() {
-        op.execute(node, sql::shared_rows::SKIP_ISSUED_KEYS).await?;
+        op.run_and_show_sql(node, sql::shared_rows::SKIP_ISSUED_KEYS).await?;
     }
     for name in published {
         create_missing_slot(op, node, &name).await?;
@@ -45,35 +45,39 @@ pub async fn create_slots(op: &Operation<impl Nodes>, node: &NodeName) -> Result
 }
 
 async fn create_missing_slot(op: &Operation<impl Nodes>, node: &NodeName, name: &str) -> Result<()> {
-    let text = sql::create_logical_slot(name, op.lab.syncs_slots());
-    if op.lab.control(node)?.with_long_timeout().has_row(&text).await? {
-        op.steps.sql(node, text);
+    let text = sql::create_logical_slot(name, op.lab.syncs_failover_slots());
+    if op.lab.control_connection(node)?.with_long_timeout().has_row(&text).await? {
+        op.steps.record_sql(node, text);
     }
     Ok(())
 }
 
 /// Drops the subscriptions' slots on a former primary: they would keep it from copying those of its new upstream.
-pub async fn drop_slots(lab: &Context<impl Nodes>, control: &Control) -> Result<()> {
+pub async fn drop_subscriber_slots(lab: &Context<impl Nodes>, control: &Control) -> Result<()> {
     for subscription in lab.subscriptions.all() {
         control.execute(&sql::drop_slot(&subscription.plan.name())).await?;
     }
     Ok(())
 }
 
-/// Keeps a standby from copying slots until it has caught up ([`sync_slots`]); then its own setting is restored. The slot
+/// Keeps a standby from copying slots until it has caught up ([`spawn_slot_sync`]); then its own setting is restored. The slot
 /// sync worker waits for replay, and replay may wait for that worker's snapshot: for 30 seconds, where catalogs have changed.
-pub fn hold_slot_sync(lab: &Context<impl Nodes>, node: &NodeName, mut own: Vec<Setting>) -> Vec<Setting> {
-    if lab.syncs_slots() {
+pub fn settings_with_slot_sync_paused(
+    lab: &Context<impl Nodes>,
+    node: &NodeName,
+    mut own: Vec<Setting>,
+) -> Vec<Setting> {
+    if lab.syncs_failover_slots() {
         let before = own.iter().position(|s| s.name() == SYNC_SLOTS).map(|at| own.remove(at));
         own.extend(Setting::new(SYNC_SLOTS, "off"));
-        locked(&lab.subscriptions.held_slot_sync).insert(node.clone(), before);
+        lock_ignoring_poison(&lab.subscriptions.held_slot_sync).insert(node.clone(), before);
     }
     own
 }
 
-/// A node's own settings without what [`hold_slot_sync`] changed.
-pub fn before_holding(lab: &Context<impl Nodes>, node: &NodeName, mut own: Vec<Setting>) -> Vec<Setting> {
-    if let Some(before) = locked(&lab.subscriptions.held_slot_sync).get(node) {
+/// A node's own settings without what [`settings_with_slot_sync_paused`] changed.
+pub fn settings_without_sync_pause(lab: &Context<impl Nodes>, node: &NodeName, mut own: Vec<Setting>) -> Vec<Setting> {
+    if let Some(before) = lock_ignoring_poison(&lab.subscriptions.held_slot_sync).get(node) {
         own.retain(|s| s.name() != SYNC_SLOTS);
         own.extend(before.clone());
     }
@@ -81,15 +85,15 @@ pub fn before_holding(lab: &Context<impl Nodes>, node: &NodeName, mut own: Vec<S
 }
 
 /// Helps the standbys of a primary, in the background, to get copies of its slots that outlast a promotion.
-pub fn sync_slots<R: Nodes>(lab: &Arc<Context<R>>, primary: &NodeName) {
-    if !lab.syncs_slots() {
+pub fn spawn_slot_sync<R: Nodes>(lab: &Arc<Context<R>>, primary: &NodeName) {
+    if !lab.syncs_failover_slots() {
         return;
     }
     let (lab, primary) = (Arc::clone(lab), primary.clone());
     tokio::spawn(async move {
         let (end, mut goals) = (Instant::now() + SYNC_TIMEOUT, BTreeMap::new());
         while Instant::now() < end && !lab.shutdown.is_cancelled() {
-            match sync_once(&lab, &primary, &mut goals).await {
+            match poll_slot_sync_complete(&lab, &primary, &mut goals).await {
                 Ok(true) => return,
                 Ok(false) => {}
                 Err(why) => tracing::debug!(%primary, %why, "its standbys have no copies of its slots yet"),
@@ -100,14 +104,14 @@ pub fn sync_slots<R: Nodes>(lab: &Arc<Context<R>>, primary: &NodeName) {
 }
 
 /// Lets standbys copy slots once they have replayed what the primary had when they were first seen here. True when all have what they need.
-async fn sync_once(
+async fn poll_slot_sync_complete(
     lab: &Context<impl Nodes>,
     primary: &NodeName,
     goals: &mut BTreeMap<NodeName, Option<Lsn>>,
 ) -> Result<bool> {
     let mut standbys = lab.nodes().clone();
     standbys.retain(|_, handle| handle.upstream.as_ref() == Some(primary));
-    let (control, wanted) = (lab.control(primary)?, published(lab, primary));
+    let (control, wanted) = (lab.control_connection(primary)?, subscription_names_to_group(lab, primary));
     let now = control.sample().await?;
     if now.role != Role::Primary {
         // Standbys copy slots only from a primary.
@@ -117,7 +121,7 @@ async fn sync_once(
     for (name, standby) in standbys {
         let goal = goals.entry(name.clone()).or_insert(Some(now.wal));
         // A standby that doesn't answer doesn't hold up the others.
-        let slots = copied_slots(lab, &name, &standby.control, goal).await.unwrap_or_default();
+        let slots = synced_slot_names(lab, &name, &standby.control, goal).await.unwrap_or_default();
         all &= slots.is_some_and(|slots| wanted.iter().all(|slot| slots.contains(slot)));
     }
     if !all && !wanted.is_empty() {
@@ -127,7 +131,7 @@ async fn sync_once(
 }
 
 /// The slots that a standby has copied. It may start copying once it has replayed up to `goal`, which is None from then on.
-async fn copied_slots(
+async fn synced_slot_names(
     lab: &Context<impl Nodes>,
     name: &NodeName,
     standby: &Control,
@@ -137,10 +141,10 @@ async fn copied_slots(
         if standby.sample().await?.replayed < *goal {
             return Ok(None);
         }
-        let before = locked(&lab.subscriptions.held_slot_sync).get(name).cloned();
+        let before = lock_ignoring_poison(&lab.subscriptions.held_slot_sync).get(name).cloned();
         if let Some(before) = before {
             standby.alter_system(SYNC_SLOTS, before.as_ref().map(Setting::value)).await?;
-            locked(&lab.subscriptions.held_slot_sync).remove(name);
+            lock_ignoring_poison(&lab.subscriptions.held_slot_sync).remove(name);
         }
         *goal = None;
     }
@@ -148,11 +152,15 @@ async fn copied_slots(
 }
 
 /// Moves all subscriptions from and to a group to its new primary.
-pub async fn reconnect(op: &Operation<impl Nodes>, node: &NodeName, placed: &[ResolvedSubscription]) -> ActionResult {
+pub async fn reconnect_subscriptions(
+    op: &Operation<impl Nodes>,
+    node: &NodeName,
+    placed: &[ResolvedSubscription],
+) -> ActionResult {
     let (mut repointed, mut missed) = (Vec::new(), Vec::new());
-    let mut recreated = std::mem::take(&mut *locked(&op.lab.subscriptions.moved_without_slot));
+    let mut recreated = std::mem::take(&mut *lock_ignoring_poison(&op.lab.subscriptions.moved_without_slot));
     for subscription in placed {
-        match repoint(op, node, subscription).await {
+        match repoint_creating_missing_slot(op, node, subscription).await {
             Ok(had_no_slot) => {
                 repointed.push(subscription.clone());
                 recreated.extend(had_no_slot.then(|| subscription.plan.to.clone()));
@@ -160,48 +168,53 @@ pub async fn reconnect(op: &Operation<impl Nodes>, node: &NodeName, placed: &[Re
             Err(Failure(why)) => missed.push((subscription.plan.name(), why)),
         }
     }
-    sync_slots(&op.lab, node);
+    spawn_slot_sync(&op.lab, node);
     Ok(OpOutput::Reconnected { moved: repointed, new_slots: recreated, missed })
 }
 
 /// Moves subscribers from a former primary to its successor before the former one starts as a standby: that would send them the
-/// successor's writes, and they would get them twice. A subscriber that doesn't answer now is moved with the others ([`reconnect`]).
+/// successor's writes, and they would get them twice. A subscriber that doesn't answer now is moved with the others ([`reconnect_subscriptions`]).
 pub async fn move_subscribers(op: &Operation<impl Nodes>, old: &NodeName, node: &NodeName) {
     for subscription in op.lab.subscriptions.published_by(old) {
         let moved = ResolvedSubscription { publisher: node.clone(), ..subscription };
-        match repoint(op, node, &moved).await {
-            Ok(true) => locked(&op.lab.subscriptions.moved_without_slot).push(moved.plan.to),
+        match repoint_creating_missing_slot(op, node, &moved).await {
+            Ok(true) => lock_ignoring_poison(&op.lab.subscriptions.moved_without_slot).push(moved.plan.to),
             Ok(false) => {}
             Err(why) => {
-                tracing::debug!(subscription = moved.plan.name(), %why, "will be repointed to the new primary later")
+                tracing::debug!(subscription = moved.plan.name(), %why, "will be repointed to the new primary later");
             }
         }
     }
 }
 
 /// Moves one subscription. True where its slot had to be created, now or at the promotion.
-async fn repoint(op: &Operation<impl Nodes>, node: &NodeName, moved: &ResolvedSubscription) -> Result<bool> {
+async fn repoint_creating_missing_slot(
+    op: &Operation<impl Nodes>,
+    node: &NodeName,
+    moved: &ResolvedSubscription,
+) -> Result<bool> {
     let (lab, ResolvedSubscription { plan, publisher, subscriber }) = (&op.lab, moved);
-    let (name, subscriber_control) = (plan.name(), lab.control(subscriber)?);
+    let (name, subscriber_control) = (plan.name(), lab.control_connection(subscriber)?);
     let is_moved = lab.subscriptions.published_by(publisher).iter().any(|kept| kept.plan == *plan);
     let mut recreated = false;
     // The other group may have a new primary, too: then the subscription is moved in that one's turn.
     if publisher == node || !is_moved {
-        let control = lab.control(publisher)?;
+        let control = lab.control_connection(publisher)?;
         create_missing_slot(op, publisher, &name).await?;
         recreated = !is_moved && !control.has_row(&sql::is_synced_slot(&name)).await?;
         let fork = control.fork_point(control.sample().await?.timeline).await?;
         // Only once: a subscriber that is rewound twice receives duplicates.
         if let Some(fork) = fork.filter(|_| !is_moved) {
-            rewind_origin(op, subscriber, &name, fork).await?;
+            rewind_replication_origin(op, subscriber, &name, fork).await?;
         }
     }
-    op.execute(subscriber, &sql::move_subscription(&name, &conninfo(lab, moved).await?)).await?;
+    op.run_and_show_sql(subscriber, &sql::set_subscription_conninfo(&name, &publisher_conninfo(lab, moved).await?))
+        .await?;
     subscriber_control.execute(&sql::enable_subscription(&name, true)).await?;
-    if let Some(kept) = locked(&lab.subscriptions.placed).iter_mut().find(|kept| kept.plan == *plan)
+    if let Some(kept) = lock_ignoring_poison(&lab.subscriptions.placed).iter_mut().find(|kept| kept.plan == *plan)
         && kept != moved
     {
-        link::remove(lab, &kept.subscriber, &kept.publisher);
+        link::remove_link(lab, &kept.subscriber, &kept.publisher);
         kept.clone_from(moved);
     }
     Ok(recreated)
@@ -209,16 +222,21 @@ async fn repoint(op: &Operation<impl Nodes>, node: &NodeName, moved: &ResolvedSu
 
 /// Rewinds a subscriber's origin to `fork`, if it has received more of the old primary's WAL than the new one has. It asks for changes
 /// from an LSN on, and past the fork the same LSN is a different position in the new history: it would miss that much of the new writes.
-async fn rewind_origin(op: &Operation<impl Nodes>, subscriber: &NodeName, name: &str, fork: Lsn) -> Result<()> {
+async fn rewind_replication_origin(
+    op: &Operation<impl Nodes>,
+    subscriber: &NodeName,
+    name: &str,
+    fork: Lsn,
+) -> Result<()> {
     // A running worker may still advance.
-    let control = op.lab.control(subscriber)?;
+    let control = op.lab.control_connection(subscriber)?;
     control.execute(&sql::enable_subscription(name, false)).await?;
     let has_ended = || async { control.has_row(&sql::terminate_worker(name)).await.map(|runs| !runs) };
-    if !poll_until(WORKER_EXIT_TIMEOUT, POLL_INTERVAL, has_ended).await? {
+    if !poll_until_true(WORKER_EXIT_TIMEOUT, POLL_INTERVAL, has_ended).await? {
         return Err(Failure(format!("the worker of {name} on {subscriber} does not end")));
     }
-    if control.has_row(&sql::has_passed(name, fork)).await? {
-        op.execute(subscriber, &sql::rewind_origin(name, fork)).await?;
+    if control.has_row(&sql::subscription_passed_lsn(name, fork)).await? {
+        op.run_and_show_sql(subscriber, &sql::rewind_origin(name, fork)).await?;
     }
     Ok(())
 }

@@ -22,7 +22,7 @@ impl Stamp {
     }
 
     /// The time since the lab started: `03:12`.
-    pub fn clock(self) -> String {
+    pub fn format_elapsed(self) -> String {
         let s = self.0 / 1_000_000;
         match s / 3_600 {
             0 => format!("{:02}:{:02}", s / 60, s % 60),

@@ -164,13 +164,13 @@ worded! {
 
 impl CommitLevel {
     /// Whether a commit waits for standbys if a rule names any.
-    pub fn waits(self) -> bool {
+    pub fn waits_for_standbys(self) -> bool {
         !matches!(self, Self::Off | Self::Local)
     }
 
     /// The next level; after the last comes the first.
     #[must_use]
-    pub fn next(self) -> Self {
+    pub fn next_level_wrapping(self) -> Self {
         Self::ALL[(self as usize + 1) % Self::ALL.len()]
     }
 }

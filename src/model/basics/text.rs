@@ -4,14 +4,14 @@ use crate::model::basics::units::SIZES;
 
 /// Makes everything visible that could move the cursor, colour the screen or turn the reading direction: newline and carriage return
 /// become `\n` and `\r`, other such characters `\u{..}`. A tab becomes a space.
-pub fn safe_text(text: &str) -> String {
+pub fn escape_control_chars(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
             '\t' => out.push(' '),
             '\n' => out.push_str("\\n"),
             '\r' => out.push_str("\\r"),
-            c if is_unsafe_char(c) => out.extend(c.escape_unicode()),
+            c if is_terminal_control_char(c) => out.extend(c.escape_unicode()),
             c => out.push(c),
         }
     }
@@ -30,18 +30,18 @@ pub fn capitalize(text: &str) -> String {
     letters.next().map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())
 }
 
-/// [`safe_text`] of each line.
-pub fn safe_lines(text: &str) -> Vec<String> {
-    text.lines().map(safe_text).collect()
+/// [`escape_control_chars`] of each line.
+pub fn escape_each_line(text: &str) -> Vec<String> {
+    text.lines().map(escape_control_chars).collect()
 }
 
-/// Like [`safe_text`], but keeps line breaks: for text of several lines that is printed as it is.
-pub fn safe_prose(text: &str) -> String {
-    joined(text.split('\n').map(|line| safe_text(line.strip_suffix('\r').unwrap_or(line))), "\n")
+/// Like [`escape_control_chars`], but keeps line breaks: for text of several lines that is printed as it is.
+pub fn escape_keeping_newlines(text: &str) -> String {
+    joined(text.split('\n').map(|line| escape_control_chars(line.strip_suffix('\r').unwrap_or(line))), "\n")
 }
 
 /// Bytes with a unit of PostgreSQL's (1 kB = 1024 B).
-pub fn size(n: u64) -> String {
+pub fn format_bytes(n: u64) -> String {
     // The next unit begins where this one would show four digits.
     let fits = |(_, one): &&(&str, u64)| (n as f64 / *one as f64) < if *one == 1 { 1024.0 } else { 999.5 };
     let (unit, one) = SIZES.iter().find(fits).unwrap_or(&SIZES[SIZES.len() - 1]);
@@ -50,19 +50,19 @@ pub fn size(n: u64) -> String {
 }
 
 /// Microseconds with a readable unit.
-pub fn micros(us: u64) -> String {
+pub fn format_micros(us: u64) -> String {
     match us {
         0 => "0 ms".to_owned(),
         1..1_000 => format!("{us} µs"),
         1_000..9_950 => format!("{:.1} ms", us as f64 / 1e3),
         9_950..999_500 => format!("{:.0} ms", us as f64 / 1e3),
         999_500..59_950_000 => format!("{:.1} s", us as f64 / 1e6),
-        _ => minutes(us / 1_000_000),
+        _ => format_minutes_or_hours(us / 1_000_000),
     }
 }
 
 /// Seconds as minutes or hours, for a minute and more.
-pub fn minutes(seconds: u64) -> String {
+pub fn format_minutes_or_hours(seconds: u64) -> String {
     match seconds {
         0..3_600 => format!("{} min {:02} s", seconds / 60, seconds % 60),
         _ => format!("{} h {:02} min", seconds / 3_600, seconds / 60 % 60),
@@ -74,8 +74,8 @@ pub fn pluralize(n: u64, thing: &str) -> String {
     format!("{thing}{}", if n == 1 { "" } else { "s" })
 }
 
-/// `1 session`, `2 sessions`. `ui::metrics::plural` also puts commas into the number.
-pub fn plural(n: u64, thing: &str) -> String {
+/// `1 session`, `2 sessions`. `ui::metrics::count_with_noun` also puts commas into the number.
+pub fn count_with_noun(n: u64, thing: &str) -> String {
     format!("{n} {}", pluralize(n, thing))
 }
 
@@ -85,7 +85,7 @@ pub fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> Stri
 }
 
 /// A value for PostgreSQL's configuration files, in single quotes; backslashes are escapes there, too (see "Setting Parameters"; guc-file.l).
-pub fn conf_value(value: &str) -> String {
+pub fn quote_conf_value(value: &str) -> String {
     format!("'{}'", value.replace('\\', "\\\\").replace('\'', "''"))
 }
 
@@ -95,7 +95,7 @@ pub fn singular_or_plural<'a>(n: u64, one: &'a str, many: &'a str) -> &'a str {
 }
 
 /// Whether a character could move the cursor, colour the screen or turn the reading direction.
-pub(crate) fn is_unsafe_char(c: char) -> bool {
+pub(crate) fn is_terminal_control_char(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61C}' | '\u{200B}' | '\u{200E}' | '\u{200F}' | '\u{2028}' | '\u{2029}' | '\u{FEFF}')
         || matches!(c, '\u{202A}'..='\u{202E}' | '\u{2060}'..='\u{2069}')
@@ -116,7 +116,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn survives(text: &str) -> Option<char> {
-        safe_text(text).chars().find(|c| {
+        escape_control_chars(text).chars().find(|c| {
             let code = u32::from(*c);
             code < 0x20
                 || (0x7f..=0x9f).contains(&code)
@@ -134,19 +134,19 @@ mod tests {
 
         #[test]
         fn escaping_is_idempotent(text: String) {
-            let once = safe_text(&text);
-            prop_assert_eq!(safe_text(&once), once);
+            let once = escape_control_chars(&text);
+            prop_assert_eq!(escape_control_chars(&once), once);
         }
 
         #[test]
         fn ordinary_text_is_unchanged(text in "[ -~äöü€—]{0,80}") {
-            prop_assert_eq!(safe_text(&text), text);
+            prop_assert_eq!(escape_control_chars(&text), text);
         }
     }
 
     #[test]
     fn plural_depends_on_count() {
-        assert_eq!([0, 1, 2].map(|n| plural(n, "session")), ["0 sessions", "1 session", "2 sessions"]);
+        assert_eq!([0, 1, 2].map(|n| count_with_noun(n, "session")), ["0 sessions", "1 session", "2 sessions"]);
         assert_eq!([0, 1, 2].map(|n| singular_or_plural(n, "is", "are")), ["are", "is", "are"]);
     }
 
@@ -161,8 +161,8 @@ mod tests {
 
     #[test]
     fn terminal_escape_sequences_are_neutralized() {
-        assert_eq!(safe_text("a\x1b[31mb\tc\n"), "a\\u{1b}[31mb c\\n");
-        assert_eq!(safe_lines("a\nb\r\n"), ["a", "b"]);
-        assert_eq!(safe_prose("a\r\nb\x1bc\rd\n\n"), "a\nb\\u{1b}c\\rd\n\n");
+        assert_eq!(escape_control_chars("a\x1b[31mb\tc\n"), "a\\u{1b}[31mb c\\n");
+        assert_eq!(escape_each_line("a\nb\r\n"), ["a", "b"]);
+        assert_eq!(escape_keeping_newlines("a\r\nb\x1bc\rd\n\n"), "a\nb\\u{1b}c\\rd\n\n");
     }
 }

@@ -26,7 +26,7 @@ pub enum Dimension {
 
 impl Dimension {
     /// The units for input, and the unit for storage as a number of the smallest.
-    pub fn units(self) -> (&'static Units, u64) {
+    pub fn units_and_base_factor(self) -> (&'static Units, u64) {
         match self {
             Self::Bytes => (SIZES, 1),
             Self::Time => (TIMES, 1_000),
@@ -36,12 +36,12 @@ impl Dimension {
 }
 
 /// How many of the smallest unit this unit is.
-pub fn factor(units: &Units, unit: &str) -> Option<u64> {
+pub fn unit_factor(units: &Units, unit: &str) -> Option<u64> {
     units.iter().find(|(name, _)| *name == unit).map(|(_, factor)| *factor)
 }
 
 /// The names of the units, for error messages.
-pub fn names(units: &Units) -> String {
+pub fn list_unit_names(units: &Units) -> String {
     units.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ")
 }
 
@@ -51,15 +51,15 @@ pub fn normalize_unit(unit: &str) -> &str {
 }
 
 /// Splits a text into its number and the rest.
-pub fn split(text: &str) -> (&str, &str) {
+pub fn split_number_and_unit(text: &str) -> (&str, &str) {
     let at = text.find(|c: char| !(c.is_ascii_digit() || "+-.".contains(c))).unwrap_or(text.len());
     (&text[..at], text[at..].trim())
 }
 
 /// Reads a number with its unit, in the smallest unit, rounded; None if either is missing or the number is negative.
 pub fn parse_quantity(text: &str, units: &Units) -> Option<u64> {
-    let (number, unit) = split(text);
-    let value = number.parse::<f64>().ok()? * factor(units, normalize_unit(unit))? as f64;
+    let (number, unit) = split_number_and_unit(text);
+    let value = number.parse::<f64>().ok()? * unit_factor(units, normalize_unit(unit))? as f64;
     (0.0..=1e18).contains(&value).then(|| value.round() as u64)
 }
 

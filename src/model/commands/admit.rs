@@ -1,7 +1,7 @@
 //! Decides whether a command may run now, for keys, prompt, scripts and lessons. Each family has its own checks in `validate`.
 
 use crate::model::commands::checks::{is_streaming, require_stable_topology};
-use crate::model::commands::handler::{self, Admission};
+use crate::model::commands::handler::{self, ValidationResult};
 use crate::model::commands::{Command, HandoverCommand};
 use crate::model::primaries::subscriptions::SubscriptionState;
 use crate::model::{LabStage, Model, Node};
@@ -10,17 +10,18 @@ use crate::model::{LabStage, Model, Node};
 const SAMPLE_TIMEOUT_MS: u64 = 2_000;
 
 /// Whether a command may run now. A refusal by an outdated sample doesn't count; any other error says why not and what would help.
-pub fn admit(model: Model, command: &Command) -> Admission {
-    admit_now(model, command).or_else(|why| if awaits_sample(model, command) { Ok(()) } else { Err(why) })
+pub fn check_admission(model: Model, command: &Command) -> ValidationResult {
+    admit_by_latest_samples(model, command)
+        .or_else(|why| if needs_fresh_sample(model, command) { Ok(()) } else { Err(why) })
 }
 
 /// What the user should know before confirming the command.
-pub fn consequence(model: Model, command: &Command) -> String {
-    handler::handler_of(command).warning(model)
+pub fn confirmation_warning(model: Model, command: &Command) -> String {
+    handler::handler_of(command).confirmation_warning(model)
 }
 
 /// Whether it may run by the latest samples.
-pub fn admit_now(model: Model, command: &Command) -> Admission {
+pub fn admit_by_latest_samples(model: Model, command: &Command) -> ValidationResult {
     let facts = command.facts();
     if model.shared.read_only && !facts.read_only {
         return Err("this lab is read-only: it was started with `--read-only`".to_owned());
@@ -40,7 +41,7 @@ pub fn admit_now(model: Model, command: &Command) -> Admission {
 }
 
 /// Whether the next sample may change what is decided about this command: its nodes were acted on after their last sample.
-pub fn awaits_sample(model: Model, command: &Command) -> bool {
+pub fn needs_fresh_sample(model: Model, command: &Command) -> bool {
     let facts = command.facts();
     // No sample is needed to know that another command is in progress.
     if !facts.is_rejoin() && require_stable_topology(model).is_err() {
@@ -49,7 +50,7 @@ pub fn awaits_sample(model: Model, command: &Command) -> bool {
     let scope = model.nodes_in_scope(&facts, facts.validated_against);
     let mut concerned = scope.iter().filter_map(|name| model.node(name));
     concerned.any(|node| has_stale_sample(model, node))
-        || target_is_connecting(model, command)
+        || is_next_primary_connecting(model, command)
         || (facts.uses_subscriptions && has_unsampled_subscription(model))
 }
 
@@ -64,7 +65,7 @@ fn has_unsampled_subscription(model: Model) -> bool {
 /// Whether no sample shows yet what the last action on this node did.
 fn has_stale_sample(model: Model, node: &Node) -> bool {
     let unseen = node.last_action_at.is_some_and(|acted| node.sample_started_at().is_none_or(|began| began < acted));
-    unseen && node.runs() && recently_acted_on(model, node)
+    unseen && node.is_running() && recently_acted_on(model, node)
 }
 
 fn recently_acted_on(model: Model, node: &Node) -> bool {
@@ -72,8 +73,8 @@ fn recently_acted_on(model: Model, node: &Node) -> bool {
 }
 
 /// Whether the next primary was just repointed to the present one, and doesn't stream yet.
-fn target_is_connecting(model: Model, command: &Command) -> bool {
+fn is_next_primary_connecting(model: Model, command: &Command) -> bool {
     let Command::Handover(HandoverCommand::Switchover(name)) = command else { return false };
-    let follows = |n: &&Node| n.runs() && n.upstream == model.primary && recently_acted_on(model, n);
+    let follows = |n: &&Node| n.is_running() && n.upstream == model.primary && recently_acted_on(model, n);
     model.node(name).filter(follows).is_some_and(|n| !is_streaming(model, n))
 }

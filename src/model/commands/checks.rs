@@ -1,7 +1,7 @@
 //! Checks that several families of commands share. Each error is a sentence that says why not, and what would help.
 
 use crate::model::basics::terms::Stream;
-use crate::model::commands::handler::Admission;
+use crate::model::commands::handler::ValidationResult;
 use crate::model::commands::{Command, PrimaryEffect};
 use crate::model::nodes::sample::{NodeState, Role};
 use crate::model::replication::status::LinkStatus;
@@ -14,11 +14,11 @@ pub fn require_node<'a>(model: Model<'a>, name: &NodeName) -> Result<&'a Node, S
     })
 }
 
-pub fn require_nodes(model: Model, names: &[NodeName]) -> Admission {
+pub fn require_nodes(model: Model, names: &[NodeName]) -> ValidationResult {
     names.iter().try_for_each(|name| require_node(model, name).map(drop))
 }
 
-pub fn require_primary(primary: Option<&Node>) -> Admission {
+pub fn require_primary(primary: Option<&Node>) -> ValidationResult {
     let node = primary.ok_or("there is no primary; promote a standby first")?;
     match node.state {
         NodeState::Running => Ok(()),
@@ -29,7 +29,7 @@ pub fn require_primary(primary: Option<&Node>) -> Admission {
     }
 }
 
-pub fn require_up(model: Model, name: &NodeName) -> Admission {
+pub fn require_up(model: Model, name: &NodeName) -> ValidationResult {
     match require_node(model, name)?.state {
         NodeState::Exited(_) => Err(format!("{name} is already down")),
         NodeState::Created => Err(unknown_state_error(model, name)),
@@ -37,7 +37,7 @@ pub fn require_up(model: Model, name: &NodeName) -> Admission {
     }
 }
 
-pub fn require_running(model: Model, name: &NodeName) -> Admission {
+pub fn require_running(model: Model, name: &NodeName) -> ValidationResult {
     match require_node(model, name)?.state {
         NodeState::Running => Ok(()),
         NodeState::Frozen => Err(format!("{name} is frozen; `thaw {name}` first")),
@@ -51,11 +51,11 @@ pub fn unknown_state_error(model: Model, name: &NodeName) -> String {
     require_not_rejoining(model, name).err().unwrap_or_else(|| format!("the state of {name} is not known yet"))
 }
 
-pub fn require_not_rejoining(model: Model, name: &NodeName) -> Admission {
+pub fn require_not_rejoining(model: Model, name: &NodeName) -> ValidationResult {
     model.pending_start_of(name).map_or(Ok(()), |already| Err(format!("`{already}` is in progress")))
 }
 
-pub fn require_down(model: Model, name: &NodeName) -> Admission {
+pub fn require_down(model: Model, name: &NodeName) -> ValidationResult {
     match require_node(model, name)?.state {
         NodeState::Exited(_) | NodeState::Created => require_not_rejoining(model, name),
         NodeState::Frozen => Err(format!("{name} is frozen, not down; `thaw {name}`")),
@@ -63,13 +63,13 @@ pub fn require_down(model: Model, name: &NodeName) -> Admission {
     }
 }
 
-pub fn promotable(model: Model, name: &NodeName) -> Admission {
+pub fn require_promotable(model: Model, name: &NodeName) -> ValidationResult {
     require_running(model, name)?;
     require_not_rejoining(model, name)?;
     require_no_rejoin(model)?;
     match require_node(model, name)?.role() {
         Some(Role::Primary) => Err(format!("{name} is already a primary")),
-        Some(Role::Standby) => model.stopped_by(name).map_or(Ok(()), |why| {
+        Some(Role::Standby) => model.describe_pausing_shortfall(name).map_or(Ok(()), |why| {
             Err(format!("{name} has stopped replaying ({why}): PostgreSQL can't promote it; `raise {name}` first"))
         }),
         None => Err(format!("{name} has not answered yet")),
@@ -78,33 +78,33 @@ pub fn promotable(model: Model, name: &NodeName) -> Admission {
 
 /// Whether a standby streams from its upstream. Across a cut it doesn't, whatever the last sample says.
 pub fn is_streaming(model: Model, node: &Node) -> bool {
-    let cut = node.upstream.as_ref().is_some_and(|up| model.is_cut(up, &node.name));
-    node.runs() && !cut && model.standby_status(node).link == LinkStatus::Connected(Stream::Streaming)
+    let cut = node.upstream.as_ref().is_some_and(|up| model.is_link_cut(up, &node.name));
+    node.is_running() && !cut && model.standby_status(node).link == LinkStatus::Connected(Stream::Streaming)
 }
 
 /// Fails while another command changes the primary or rejoins a node.
-pub fn require_stable_topology(model: Model) -> Admission {
+pub fn require_stable_topology(model: Model) -> ValidationResult {
     require_no_handover(model)?;
     require_no_rejoin(model)
 }
 
 /// Fails while a node rejoins: it needs the primary that it copies.
-pub fn require_no_rejoin(model: Model) -> Admission {
+pub fn require_no_rejoin(model: Model) -> ValidationResult {
     require_none_in_progress(model, |c| c.facts().is_rejoin())
 }
 
 /// Fails while a command makes another node the primary.
-pub fn require_no_handover(model: Model) -> Admission {
+pub fn require_no_handover(model: Model) -> ValidationResult {
     require_none_in_progress(model, |c| c.facts().primary_effect == PrimaryEffect::Changes)
 }
 
 /// Fails while another command changes subscriptions or writes rows that they carry: these run one at a time in the whole lab.
-pub fn require_idle_subscriptions(model: Model) -> Admission {
+pub fn require_idle_subscriptions(model: Model) -> ValidationResult {
     let mut in_progress = model.shared.ops.values().filter(|op| !op.deferred).filter_map(|op| op.command.as_ref());
     let busy = in_progress.find(|command| command.facts().uses_subscriptions);
     busy.map_or(Ok(()), |command| Err(format!("`{command}` is in progress")))
 }
 
-pub fn require_none_in_progress(model: Model, predicate: impl Fn(&Command) -> bool) -> Admission {
+pub fn require_none_in_progress(model: Model, predicate: impl Fn(&Command) -> bool) -> ValidationResult {
     model.active_commands().find(|c| predicate(c)).map_or(Ok(()), |c| Err(format!("`{c}` is in progress")))
 }

@@ -3,9 +3,9 @@
 use crate::model::commands::action::Action;
 use crate::model::commands::checks::{require_idle_subscriptions, require_primary, require_stable_topology};
 use crate::model::commands::facts::{CommandFacts, CommandScope};
-use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
+use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
 use crate::model::commands::syntax::spellings;
-use crate::model::commands::{Command, Origin};
+use crate::model::commands::{Command, CommandOrigin};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, OpOutput};
 use crate::model::replication::status::LinkStatus;
@@ -39,7 +39,7 @@ impl CompareCommand {
 }
 
 impl CommandHandler for CompareCommand {
-    fn validate(&self, model: Model) -> Admission {
+    fn validate(&self, model: Model) -> ValidationResult {
         require_stable_topology(model)?;
         // In any group: both would use the same table, and the same machine.
         let other =
@@ -56,10 +56,10 @@ impl CommandHandler for CompareCommand {
         }
         let needs_standby = self.0 == ComparisonSubject::Reads
             || (self.0 == ComparisonSubject::Rules && model.shared.subscription_status.is_empty());
-        if needs_standby && standbys(model).next().is_none() {
+        if needs_standby && replaying_standbys(model).next().is_none() {
             return Err("no standby streams from the primary and replays, so there is nothing to compare".to_owned());
         }
-        if self.0 == ComparisonSubject::Regions && model.shared.regions.all().len() < 2 {
+        if self.0 == ComparisonSubject::Regions && model.shared.regions.region_names().len() < 2 {
             return Err("all servers of this lab are in one region. `replab up --topology abroad` opens a lab with three regions".to_owned());
         }
         match &model.shared.platform.direct_links {
@@ -70,12 +70,12 @@ impl CommandHandler for CompareCommand {
         }
     }
 
-    fn start(&self, model: &mut ModelMut, _: Origin) -> Result<Started, String> {
+    fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
         let primary = model.primary.clone().ok_or("there is no primary")?;
-        let rule = model.serving_rule_text().unwrap_or_default().to_owned();
+        let rule = model.write_target_rule_text().unwrap_or_default().to_owned();
         Ok(Started::Work(Action::Compare(
             self.0,
-            BenchTarget { primary, standbys: standbys(model.view()).cloned().collect(), rule },
+            BenchTarget { primary, standbys: replaying_standbys(model.view()).cloned().collect(), rule },
         )))
     }
 
@@ -91,23 +91,27 @@ impl CommandHandler for CompareCommand {
         Vec::new()
     }
 
-    fn describe(&self, _: Model, ended: &Completed<'_>) -> (Tone, String) {
+    fn describe_completion(&self, _: Model, ended: &Completed<'_>) -> (Tone, String) {
         let OpOutput::Compared(table) = ended.outcome else { return (Tone::Plain, format!("{self}: done")) };
-        (Tone::Good, format!("{self}. {}", summarize(table)))
+        (Tone::Good, format!("{self}. {}", describe_extreme_cases(table)))
     }
 }
 
-fn standbys(model: Model<'_>) -> impl Iterator<Item = &NodeName> {
+fn replaying_standbys(model: Model<'_>) -> impl Iterator<Item = &NodeName> {
     let replays = |node: &Node| node.sample.as_ref().is_some_and(|sample| !sample.replay_paused);
     let streams = move |node: &Node| matches!(model.standby_status(node).link, LinkStatus::Connected(_));
     let follows = move |node: &&Node| {
-        node.upstream.is_some() && node.upstream == model.primary && node.answers() && replays(node) && streams(node)
+        node.upstream.is_some()
+            && node.upstream == model.primary
+            && node.is_responding()
+            && replays(node)
+            && streams(node)
     };
     model.group.nodes.iter().filter(follows).map(|node| &node.name)
 }
 
 /// The cases with the highest and the lowest first metric.
-fn summarize(table: &ComparisonTable) -> String {
+fn describe_extreme_cases(table: &ComparisonTable) -> String {
     let mut all: Vec<(&ComparisonCase, f64)> =
         table.cases.iter().filter_map(|case| Some((case, case.values.first()?.1))).collect();
     all.sort_by(|a, b| b.1.total_cmp(&a.1));

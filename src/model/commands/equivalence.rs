@@ -46,7 +46,7 @@ impl Command {
     /// The command that undoes this one, if a single one does; `model` is as it was before.
     #[expect(clippy::wildcard_enum_match_arm, reason = "no single command undoes any other")]
     pub fn inverse(&self, model: Model) -> Option<Self> {
-        let power = |power: PowerAction, node: &NodeName| Some(power.of(node.clone()));
+        let power = |power: PowerAction, node: &NodeName| Some(power.command_for(node.clone()));
         match self.split_group().1 {
             Self::Node(NodeCommand::PowerAction(done, node)) => match done {
                 PowerAction::Kill | PowerAction::Stop => power(PowerAction::Start, node),
@@ -58,7 +58,7 @@ impl Command {
             Self::Node(NodeCommand::PauseReplay(node)) => Some(NodeCommand::ResumeReplay(node.clone()).into()),
             Self::Node(NodeCommand::ResumeReplay(node)) => Some(NodeCommand::PauseReplay(node.clone()).into()),
             Self::Rule(RuleCommand::Sync(_)) if model.group_name.is_none() => {
-                Some(RuleCommand::Sync(model.rule()?).into())
+                Some(RuleCommand::Sync(model.primary_sync_rule()?).into())
             }
             Self::Link(LinkCommand::Inject(_, which)) => Some(LinkCommand::Heal(which.clone()).into()),
             Self::Workload(WorkloadCommand::Pause) => Some(WorkloadCommand::Resume.into()),
@@ -86,9 +86,13 @@ impl SyncRule {
             names.sort();
             names
         };
-        let has_choice = |rule: &Self| rule.needed() < rule.names().len() as u32 || rule.lists("*");
+        let has_choice =
+            |rule: &Self| rule.required_confirmations() < rule.names().len() as u32 || rule.matches_standby("*");
         let is_any = |rule: &Self| matches!(rule, Self::Any(..));
         let is_free = !has_choice(self) || (is_any(self) && is_any(other));
-        self == other || (is_free && self.needed() == other.needed() && sorted(self) == sorted(other))
+        self == other
+            || (is_free
+                && self.required_confirmations() == other.required_confirmations()
+                && sorted(self) == sorted(other))
     }
 }

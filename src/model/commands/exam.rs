@@ -1,9 +1,9 @@
 //! `exam`: the shop, a script that ships with the lab, runs one trial with a connection string.
 
-use crate::model::commands::Origin;
+use crate::model::commands::CommandOrigin;
 use crate::model::commands::checks::{require_primary, require_stable_topology};
 use crate::model::commands::facts::{CommandFacts, CommandScope};
-use crate::model::commands::handler::{Admission, CommandHandler, Started};
+use crate::model::commands::handler::{CommandHandler, Started, ValidationResult};
 use crate::model::commands::syntax::spellings;
 use crate::model::lab::messages::Effect;
 use crate::model::work::exam::{Grade, Trial};
@@ -44,11 +44,11 @@ fn parse(text: &str) -> Option<ExamCommand> {
         Some((keyword.to_owned(), value.to_owned()))
     };
     let command = ExamCommand(trial, words.map(pair).collect::<Option<_>>()?);
-    let has_host = command.hosts().next().is_some();
+    let has_host = command.conninfo_hosts().next().is_some();
     has_host.then_some(command)
 }
 
-fn check(keyword: &str, value: &str) -> Admission {
+fn validate_conninfo_option(keyword: &str, value: &str) -> ValidationResult {
     const ROLES: [&str; 6] = ["any", "read-write", "read-only", "primary", "standby", "prefer-standby"];
     match keyword {
         "target_session_attrs" if !ROLES.contains(&value) => Err(format!("{keyword} is one of {}", ROLES.join(", "))),
@@ -61,7 +61,7 @@ fn check(keyword: &str, value: &str) -> Admission {
 }
 
 impl ExamCommand {
-    fn hosts(&self) -> impl Iterator<Item = &str> {
+    fn conninfo_hosts(&self) -> impl Iterator<Item = &str> {
         self.1.iter().filter(|(keyword, _)| keyword == "host").flat_map(|(_, hosts)| hosts.split(','))
     }
 
@@ -76,10 +76,10 @@ impl ExamCommand {
 }
 
 impl CommandHandler for ExamCommand {
-    fn validate(&self, model: Model) -> Admission {
-        self.1.iter().try_for_each(|(keyword, value)| check(keyword, value))?;
-        let known: Vec<&str> = model.names().map(NodeName::as_str).chain([PRIMARY_HOST]).collect();
-        if let Some(host) = self.hosts().find(|host| !known.contains(host)) {
+    fn validate(&self, model: Model) -> ValidationResult {
+        self.1.iter().try_for_each(|(keyword, value)| validate_conninfo_option(keyword, value))?;
+        let known: Vec<&str> = model.node_names().map(NodeName::as_str).chain([PRIMARY_HOST]).collect();
+        if let Some(host) = self.conninfo_hosts().find(|host| !known.contains(host)) {
             return Err(format!("there is no host `{host}`. Valid hosts: {}", known.join(", ")));
         }
         if let Some((trial, Grade::Running, _)) = model.shared.exam {
@@ -92,7 +92,7 @@ impl CommandHandler for ExamCommand {
         require_primary(model.primary_node()).map(drop)
     }
 
-    fn start(&self, model: &mut ModelMut, _: Origin) -> Result<Started, String> {
+    fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
         model.shared.exam = Some((self.0, Grade::Running, "the shop starts".to_owned()));
         Ok(Started::Immediate(self.to_string(), vec![Effect::Exam(self.0, self.1.clone())]))
     }

@@ -95,17 +95,17 @@ pub struct CommandFacts {
 
 impl CommandFacts {
     /// The facts of a command that changes the processes of one existing node.
-    pub(super) fn of(fate: ProcessEffect, node: &NodeName) -> Self {
+    pub(super) fn with_process_effect(effect: ProcessEffect, node: &NodeName) -> Self {
         Self {
             names: vec![node.clone()],
-            process_effect: Some((fate, node.clone())),
+            process_effect: Some((effect, node.clone())),
             needs_engine: true,
             ..Self::default()
         }
     }
 
     /// The facts of a command that names nodes and leaves their processes alone.
-    pub(super) fn about(names: &[&NodeName]) -> Self {
+    pub(super) fn naming_nodes(names: &[&NodeName]) -> Self {
         Self { names: names.iter().map(|n| (*n).clone()).collect(), ..Self::default() }
     }
 
@@ -120,7 +120,7 @@ impl CommandFacts {
     }
 
     /// The node that it takes out of service.
-    pub fn victim(&self) -> Option<&NodeName> {
+    pub fn node_taken_down(&self) -> Option<&NodeName> {
         self.process_effect
             .as_ref()
             .filter(|(fate, _)| [ProcessEffect::Terminates, ProcessEffect::Freezes].contains(fate))
@@ -128,13 +128,13 @@ impl CommandFacts {
     }
 
     /// Whether it creates, starts or rejoins this node.
-    pub fn starts(&self, node: &NodeName) -> bool {
+    pub fn starts_node(&self, node: &NodeName) -> bool {
         [Some(ProcessEffect::Starts), Some(ProcessEffect::IsCopied)].contains(&self.effect_on(node))
     }
 
     /// Whether it ends processes of this node, or may do so as a side effect.
-    pub fn terminates(&self, node: &NodeName) -> bool {
-        self.starts(node)
+    pub fn may_terminate_node(&self, node: &NodeName) -> bool {
+        self.starts_node(node)
             || [Some(ProcessEffect::Terminates), Some(ProcessEffect::IsRemoved)].contains(&self.effect_on(node))
     }
 }

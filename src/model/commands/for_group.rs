@@ -61,7 +61,7 @@ impl Command {
     /// The word before the group's name; None if the command can't name one.
     pub fn group_preposition(&self) -> Option<&'static str> {
         let text = self.to_string();
-        preposition(text.split_whitespace().next()?)
+        group_preposition_for_verb(text.split_whitespace().next()?)
     }
 }
 
@@ -71,15 +71,15 @@ impl fmt::Display for GroupCommand {
     }
 }
 
-fn preposition(verb: &str) -> Option<&'static str> {
+fn group_preposition_for_verb(verb: &str) -> Option<&'static str> {
     PREPOSITIONS.iter().find(|(_, verbs)| verbs.contains(&verb)).map(|(word, _)| *word)
 }
 
 /// Parses a command that ends with its group.
-pub(super) fn read(text: &str) -> Option<Command> {
+pub(super) fn parse_with_group_suffix(text: &str) -> Option<Command> {
     let (rest, group) = text.trim().rsplit_once(char::is_whitespace)?;
     let (rest, given) = rest.trim().rsplit_once(char::is_whitespace).unwrap_or(("", rest.trim()));
     let verb = text.split_whitespace().next()?;
-    let command = preposition(verb).filter(|word| *word == given).and_then(|_| rest.parse().ok())?;
+    let command = group_preposition_for_verb(verb).filter(|word| *word == given).and_then(|_| rest.parse().ok())?;
     Some(GroupCommand { group: group.parse().ok()?, command: Box::new(command) }.into())
 }

@@ -1,13 +1,13 @@
 //! The trait that every command family implements: validation, start, completion and reporting.
 
 use crate::model::commands::action::Action;
-use crate::model::commands::{Command, Origin};
+use crate::model::commands::{Command, CommandOrigin};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, OpOutput};
 use crate::model::{Model, ModelMut, Op, OpId};
 
 /// Whether something is allowed; the error is a sentence that says why not and what would help.
-pub type Admission = Result<(), String>;
+pub type ValidationResult = Result<(), String>;
 
 /// How a command starts.
 #[derive(Debug)]
@@ -32,18 +32,18 @@ pub struct Completed<'a> {
 /// A family of commands.
 pub trait CommandHandler {
     /// Whether it may run by the latest samples.
-    fn validate(&self, model: Model) -> Admission;
+    fn validate(&self, model: Model) -> ValidationResult;
 
     /// What the user should know before confirming it.
-    fn warning(&self, _model: Model) -> String {
+    fn confirmation_warning(&self, _model: Model) -> String {
         "This can't be undone.".to_owned()
     }
 
     /// Updates the desired state and returns the work needed to reach it.
-    fn start(&self, model: &mut ModelMut, origin: Origin) -> Result<Started, String>;
+    fn start(&self, model: &mut ModelMut, origin: CommandOrigin) -> Result<Started, String>;
 
     /// Called just before the operation starts: records what `op` needs later, warns the user, and returns effects to run first.
-    fn register(&self, _model: &mut ModelMut, _id: OpId, _op: &mut Op) -> Vec<Effect> {
+    fn prepare_operation(&self, _model: &mut ModelMut, _id: OpId, _op: &mut Op) -> Vec<Effect> {
         Vec::new()
     }
 
@@ -56,7 +56,7 @@ pub trait CommandHandler {
     }
 
     /// The journal message: what happened, why, and what to look at. The tone rates the effect, not the call: damage is never good news.
-    fn describe(&self, _model: Model, _ended: &Completed<'_>) -> (Tone, String) {
+    fn describe_completion(&self, _model: Model, _ended: &Completed<'_>) -> (Tone, String) {
         (Tone::Plain, "done".to_owned())
     }
 }

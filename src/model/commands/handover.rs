@@ -1,16 +1,16 @@
 //! Promotion, switchover, failover and fencing. `failover/poll_standbys` continues a failover once the standbys have answered.
 
-use crate::model::basics::text::size;
+use crate::model::basics::text::format_bytes;
 use crate::model::basics::units;
 use crate::model::commands::action::Action;
 use crate::model::commands::checks::{
-    is_streaming, promotable, require_node, require_none_in_progress, require_running, require_stable_topology,
+    is_streaming, require_node, require_none_in_progress, require_promotable, require_running, require_stable_topology,
     require_up,
 };
 use crate::model::commands::facts::{CommandFacts, NodeScope, PrimaryEffect, ProcessEffect};
-use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
+use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
 use crate::model::commands::syntax::spellings;
-use crate::model::commands::{Command, Origin, PowerAction};
+use crate::model::commands::{Command, CommandOrigin, PowerAction};
 use crate::model::failover::detector::{AutoFailover, FailoverCause};
 use crate::model::failover::election::{Election, PollAnswer};
 use crate::model::failover::handover::HandoverKind;
@@ -42,7 +42,7 @@ spellings! {
     "failover" "[allow-loss]" "promote the most advanced standby once enough respond; allow-loss: don't wait for a quorum":
         [] => Failover { allow_loss: false };
         ["allow-loss"] => Failover { allow_loss: true };
-    "auto-failover" "on [timeout 3s] [no-fence] [allow-loss] | off" "monitor the primary, and fail over when it is down (timeout from 100ms)" by auto_failover:
+    "auto-failover" "on [timeout 3s] [no-fence] [allow-loss] | off" "monitor the primary, and fail over when it is down (timeout from 100ms)" by parse_auto_failover:
         ["off"] => AutoFailover(None);
     "fence" "NODE" "kill one of two primaries (SIGKILL)":
         [node] => Fence(node);
@@ -64,7 +64,7 @@ impl C {
             Self::Promote(n) => CommandFacts {
                 primary_effect: PrimaryEffect::Changes,
                 validated_against: NodeScope::Named,
-                ..CommandFacts::about(&[n])
+                ..CommandFacts::naming_nodes(&[n])
             },
             Self::Switchover(n) => CommandFacts { names: vec![n.clone()], ..moves },
             Self::Failover { .. } => moves,
@@ -75,7 +75,7 @@ impl C {
                 keeps_running_primary: true,
                 validated_against: NodeScope::Named,
                 observed_on: NodeScope::TargetAndUpstream,
-                ..CommandFacts::of(ProcessEffect::Terminates, n)
+                ..CommandFacts::with_process_effect(ProcessEffect::Terminates, n)
             },
         }
     }
@@ -83,13 +83,13 @@ impl C {
 
 impl Command {
     /// The standby that it promotes by hand.
-    pub fn promotes(&self) -> Option<&NodeName> {
+    pub fn promoted_standby(&self) -> Option<&NodeName> {
         if let Self::Handover(C::Promote(node)) = self { Some(node) } else { None }
     }
 }
 
-fn auto_failover(a: &str) -> Option<C> {
-    let mut words = a.split_whitespace();
+fn parse_auto_failover(args: &str) -> Option<C> {
+    let mut words = args.split_whitespace();
     words.next().filter(|word| *word == "on")?;
     let mut auto = AutoFailover::default();
     while let Some(word) = words.next() {
@@ -107,7 +107,7 @@ fn auto_failover(a: &str) -> Option<C> {
 }
 
 impl CommandHandler for C {
-    fn validate(&self, model: Model) -> Admission {
+    fn validate(&self, model: Model) -> ValidationResult {
         match self {
             Self::Promote(n) => validate_promote(model, n),
             Self::Switchover(n) => validate_switchover(model, n),
@@ -120,9 +120,9 @@ impl CommandHandler for C {
         }
     }
 
-    fn warning(&self, model: Model) -> String {
+    fn confirmation_warning(&self, model: Model) -> String {
         match self {
-            Self::Promote(n) => match model.promotion_warning(n, size) {
+            Self::Promote(n) => match model.promotion_warning(n, format_bytes) {
                 Some(ahead) => format!("{ahead} {n} can still be promoted."),
                 None => format!("No standby is known to be ahead of {n}."),
             },
@@ -133,26 +133,26 @@ impl CommandHandler for C {
         }
     }
 
-    fn start(&self, model: &mut ModelMut, origin: Origin) -> Result<Started, String> {
+    fn start(&self, model: &mut ModelMut, origin: CommandOrigin) -> Result<Started, String> {
         Ok(match self {
             Self::Promote(node) => Started::Work(Action::Promote(node.clone())),
             Self::Switchover(node) => {
                 let old = model.primary.clone().ok_or("there is no primary")?;
-                Started::Work(poll_standbys::switchover(model.view(), old, node.clone()))
+                Started::Work(poll_standbys::switchover_action(model.view(), old, node.clone()))
             }
             Self::Failover { allow_loss } => {
                 let waiting = if *allow_loss { poll_standbys::allow_loss_in_election(model, origin) } else { None };
                 waiting.map_or_else(|| Started::Work(poll_standbys::poll_action(model.view(), 0)), Started::Merged)
             }
             Self::AutoFailover(auto) => {
-                let effect = poll_standbys::set_detector(model, auto.clone());
-                Started::Immediate(describe_detector(auto.as_ref()), vec![effect])
+                let effect = poll_standbys::set_auto_failover(model, auto.clone());
+                Started::Immediate(describe_auto_failover(auto.as_ref()), vec![effect])
             }
             Self::Fence(node) => Started::Work(Action::Power(PowerAction::Kill, node.clone())),
         })
     }
 
-    fn register(&self, model: &mut ModelMut, id: OpId, op: &mut Op) -> Vec<Effect> {
+    fn prepare_operation(&self, model: &mut ModelMut, id: OpId, op: &mut Op) -> Vec<Effect> {
         match self {
             // A standby that is behind another may be promoted; the journal warns.
             Self::Promote(node) => {
@@ -161,9 +161,9 @@ impl CommandHandler for C {
                 }
                 op.unsafe_election = unsafe_election_reason(model.view(), node);
             }
-            Self::Switchover(_) => poll_standbys::start_requested(model, id, HandoverKind::Switchover),
+            Self::Switchover(_) => poll_standbys::start_requested_handover(model, id, HandoverKind::Switchover),
             Self::Failover { .. } => {
-                poll_standbys::start_requested(model, id, HandoverKind::Failover(FailoverCause::Ordered))
+                poll_standbys::start_requested_handover(model, id, HandoverKind::Failover(FailoverCause::Ordered));
             }
             Self::AutoFailover(_) | Self::Fence(_) => {}
         }
@@ -180,18 +180,18 @@ impl CommandHandler for C {
                 return promotion::become_primary(model, node, ended.op.unsafe_election.clone());
             }
             (Self::Fence(node), _) => {
-                model.set_state(node, NodeState::Exited(Some(137)));
+                model.set_node_state(node, NodeState::Exited(Some(137)));
                 return on_fenced(model, node);
             }
             (Self::Switchover(_) | Self::Failover { .. }, OpOutput::HandedOver(taken)) => {
-                promotion::handed_over(model, ended.id, taken);
+                promotion::on_handover_succeeded(model, ended.id, taken);
             }
             (Self::Switchover(_) | Self::Failover { .. } | Self::AutoFailover(_), _) => {}
         }
         Vec::new()
     }
 
-    fn describe(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
+    fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
         match (self, ended.outcome) {
             (Self::Promote(n), OpOutput::Promoted { timeline, fork, names }) => {
                 describe_promotion(model, n, *timeline, *fork, names)
@@ -203,27 +203,30 @@ impl CommandHandler for C {
     }
 }
 
-fn describe_detector(auto: Option<&AutoFailover>) -> String {
+fn describe_auto_failover(auto: Option<&AutoFailover>) -> String {
     let Some(auto) = auto else {
         return "auto-failover off: a failed primary is not replaced".to_owned();
     };
     let fence = if auto.fence { "fenced first" } else { "not fenced: it may continue as a second primary" };
-    format!("auto-failover on {auto}: the primary is probed every {} ms; if it fails it is {fence}", auto.probe_ms())
+    format!(
+        "auto-failover on {auto}: the primary is probed every {} ms; if it fails it is {fence}",
+        auto.probe_interval_ms()
+    )
 }
 
 /// A manual promotion ends a waiting election. Any other handover forbids it, because that creates its own primary.
-fn validate_promote(model: Model, name: &NodeName) -> Admission {
+fn validate_promote(model: Model, name: &NodeName) -> ValidationResult {
     if model.waiting_election().is_none() {
         require_none_in_progress(model, |c| {
-            c.facts().primary_effect == PrimaryEffect::Changes && c.promotes().is_none()
+            c.facts().primary_effect == PrimaryEffect::Changes && c.promoted_standby().is_none()
         })?;
     }
-    promotable(model, name)
+    require_promotable(model, name)
 }
 
-fn validate_switchover(model: Model, name: &NodeName) -> Admission {
+fn validate_switchover(model: Model, name: &NodeName) -> ValidationResult {
     require_stable_topology(model)?;
-    promotable(model, name)?;
+    require_promotable(model, name)?;
     let primary = model.primary_node().ok_or("there is no primary to switch over from; `promote` a standby")?;
     require_running(model, &primary.name)
         .map_err(|why| format!("{why}; use `failover` to replace a failed primary"))?;
@@ -232,10 +235,13 @@ fn validate_switchover(model: Model, name: &NodeName) -> Admission {
         return Err(format!("{name} doesn't follow {0} directly; `follow {name} {0}` first", primary.name));
     }
     if !is_streaming(model, node) {
-        let fix = streaming_fix(model, node, &primary.name);
+        let fix = advice_to_resume_streaming(model, node, &primary.name);
         return Err(format!("{name} doesn't stream from {}, so it can't receive all WAL; {fix}", primary.name));
     }
-    match model.replication_status().iter().find(|r| r.upstream.as_ref() == Some(&primary.name) && is_silent(model, r))
+    match model
+        .replication_status()
+        .iter()
+        .find(|r| r.upstream.as_ref() == Some(&primary.name) && is_standby_behind_cut(model, r))
     {
         Some(r) => Err(format!(
             "{0} is silent: {1} would wait for it until wal_sender_timeout before it stops; `heal` or `kill {0}` first",
@@ -245,9 +251,9 @@ fn validate_switchover(model: Model, name: &NodeName) -> Admission {
     }
 }
 
-fn streaming_fix(model: Model, node: &Node, from: &NodeName) -> String {
+fn advice_to_resume_streaming(model: Model, node: &Node, from: &NodeName) -> String {
     let name = &node.name;
-    if model.is_cut(from, name) {
+    if model.is_link_cut(from, name) {
         return format!("`heal {from} {name}` first");
     }
     if model.standby_status(node).link == LinkStatus::Forked || model.slot_of(node).is_some_and(|slot| slot.is_lost()) {
@@ -257,8 +263,8 @@ fn streaming_fix(model: Model, node: &Node, from: &NodeName) -> String {
 }
 
 /// A shutdown waits until each connected standby has confirmed everything. One behind a cut can't, noticed yet or not.
-fn is_silent(model: Model, standby: &StandbyStatus) -> bool {
-    let cut = |up: &NodeName| model.is_cut(up, &standby.name);
+fn is_standby_behind_cut(model: Model, standby: &StandbyStatus) -> bool {
+    let cut = |up: &NodeName| model.is_link_cut(up, &standby.name);
     match standby.link {
         LinkStatus::LastKnown { .. } => true,
         LinkStatus::Connected(_) => standby.upstream.as_ref().is_some_and(cut),
@@ -266,26 +272,26 @@ fn is_silent(model: Model, standby: &StandbyStatus) -> bool {
     }
 }
 
-fn validate_failover(model: Model, allow_loss: bool) -> Admission {
+fn validate_failover(model: Model, allow_loss: bool) -> ValidationResult {
     // A waiting election continues with the answers that it has.
     if allow_loss && model.waiting_election().is_some() {
         return Ok(());
     }
     require_stable_topology(model)?;
     let primary = model.primary_node().ok_or("there is no primary to replace; `promote` a standby")?;
-    let standby = |n: &&Node| n.is_standby() && !model.has_diverged(n);
+    let standby = |n: &&Node| n.is_standby() && !model.has_diverged_from_primary(n);
     let standbys: Vec<&Node> = model.nodes.iter().filter(standby).collect();
     if standbys.is_empty() {
-        let first = start_or_thaw(primary).map_or(String::new(), |fix| fix + " first, then ");
+        let first = suggest_start_or_thaw(primary).map_or(String::new(), |fix| fix + " first, then ");
         return Err(format!("there is no standby to fail over to; {first}`add NODE` creates one"));
     }
-    if !standbys.iter().any(|n| n.answers()) {
-        let fixes: Vec<String> = standbys.iter().filter_map(|n| start_or_thaw(n)).collect();
+    if !standbys.iter().any(|n| n.is_responding()) {
+        let fixes: Vec<String> = standbys.iter().filter_map(|n| suggest_start_or_thaw(n)).collect();
         let fixes = if fixes.is_empty() { "their logs say why".to_owned() } else { fixes.join(" or ") + " first" };
         return Err(format!("no standby answers, so failover is impossible: {fixes}"));
     }
     let follows = |n: &&&Node| n.follows(&primary.name) && is_streaming(model, n);
-    match standbys.iter().find(follows).filter(|_| primary.answers()) {
+    match standbys.iter().find(follows).filter(|_| primary.is_responding()) {
         Some(n) => Err(format!(
             "{p} answers and {n} streams from it; use `switchover {n}`, or `kill {p}` first",
             p = primary.name,
@@ -295,7 +301,7 @@ fn validate_failover(model: Model, allow_loss: bool) -> Admission {
     }
 }
 
-fn start_or_thaw(node: &Node) -> Option<String> {
+fn suggest_start_or_thaw(node: &Node) -> Option<String> {
     match node.state {
         NodeState::Frozen => Some(format!("`thaw {}`", node.name)),
         NodeState::Exited(_) => Some(format!("`start {}`", node.name)),
@@ -303,7 +309,7 @@ fn start_or_thaw(node: &Node) -> Option<String> {
     }
 }
 
-fn validate_fence(model: Model, name: &NodeName) -> Admission {
+fn validate_fence(model: Model, name: &NodeName) -> ValidationResult {
     require_up(model, name)?;
     if require_node(model, name)?.role() != Some(Role::Primary) {
         return Err(format!("{name} is not a primary: there is nothing to fence; `kill {name}` kills it"));
@@ -320,16 +326,18 @@ fn other_primary(model: Model, name: &NodeName) -> Option<NodeName> {
 }
 
 fn runs_as_primary(node: &Node) -> bool {
-    node.runs() && node.is_primary()
+    node.is_running() && node.is_primary()
 }
 
 /// Why the durability guarantee doesn't cover a manual promotion, if so (see `election`).
 fn unsafe_election_reason(model: Model, chosen: &NodeName) -> Option<String> {
-    let rule = model.election_rule();
-    if let (Some(node), Some(primary)) = (model.node(chosen).filter(|n| model.has_diverged(n)), &model.primary) {
+    let rule = model.sync_rule_without_primary();
+    if let (Some(node), Some(primary)) =
+        (model.node(chosen).filter(|n| model.has_diverged_from_primary(n)), &model.primary)
+    {
         return Some(format!("{} is on another history than {primary}", node.name));
     }
-    let asked = |n: &&Node| n.is_standby() && n.answers() && !model.has_diverged(n);
+    let asked = |n: &&Node| n.is_standby() && n.is_responding() && !model.has_diverged_from_primary(n);
     let standbys: Vec<&Node> = model.nodes.iter().filter(asked).collect();
     let answers: Vec<PollAnswer> = standbys
         .iter()
@@ -339,7 +347,7 @@ fn unsafe_election_reason(model: Model, chosen: &NodeName) -> Option<String> {
         })
         .collect();
     let standbys: Vec<NodeName> = standbys.iter().map(|n| n.name.clone()).collect();
-    Election { rule: rule.as_ref(), standbys: &standbys, answers: &answers }.loss_risk(chosen)
+    Election { rule: rule.as_ref(), standbys: &standbys, answers: &answers }.data_loss_risk_reason(chosen)
 }
 
 /// If the fenced node was the lab's primary, the other primary takes its place.
@@ -349,13 +357,22 @@ fn on_fenced(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
     promotion::become_primary(model, &other, Some(format!("{name} was fenced, and {other} was kept")))
 }
 
-fn describe_promotion(model: Model, node: &NodeName, timeline: u32, fork: Option<Lsn>, names: &str) -> (Tone, String) {
+fn describe_promotion(
+    model: Model,
+    node: &NodeName,
+    timeline: u32,
+    fork: Option<Lsn>,
+    sync_standby_names: &str,
+) -> (Tone, String) {
     let fork = fork.map_or(String::new(), |lsn| format!(", forked off at {lsn}"));
-    let twin = same_timeline_number(model, node).map_or(String::new(), |other| {
+    let twin = node_with_same_timeline_id(model, node).map_or(String::new(), |other| {
         format!(" ({other} started another timeline {timeline}: two histories with one number)")
     });
-    let rule =
-        if names.is_empty() { "without a synchronous rule".to_owned() } else { format!("with its own rule {names}") };
+    let rule = if sync_standby_names.is_empty() {
+        "without a synchronous rule".to_owned()
+    } else {
+        format!("with its own rule {sync_standby_names}")
+    };
     let text = format!(
         "{node} is a primary on timeline {timeline}{twin}{fork}; it now runs {rule} (rules are not replicated)"
     );
@@ -363,28 +380,28 @@ fn describe_promotion(model: Model, node: &NodeName, timeline: u32, fork: Option
 }
 
 /// Another node that began a timeline with the same number as this node's.
-fn same_timeline_number<'a>(model: Model<'a>, node: &NodeName) -> Option<&'a NodeName> {
+fn node_with_same_timeline_id<'a>(model: Model<'a>, node: &NodeName) -> Option<&'a NodeName> {
     let own = model.node(node)?.history?;
     let others =
         model.group.timelines.iter().enumerate().filter(|(at, t)| *at != own && t.id == model.timelines[own].id);
     others.map(|(_, t)| &t.node).next_back()
 }
 
-fn describe_handover(model: Model, taken: &HandoverResult) -> (Tone, String) {
+fn describe_handover(model: Model, handover: &HandoverResult) -> (Tone, String) {
     let name = model.primary.as_ref().map_or("no node", NodeName::as_str);
-    let fork = taken.fork.map_or(String::new(), |lsn| format!(", forked off at {lsn}"));
-    let (tone, rule) = match (taken.names.as_str(), previous_rule(model)) {
+    let fork = handover.fork.map_or(String::new(), |lsn| format!(", forked off at {lsn}"));
+    let (tone, rule) = match (handover.names.as_str(), previous_sync_rule_text(model)) {
         ("", Some(rule)) => {
             (Tone::Warn, format!("the rule {rule} lists no other standby and is gone: commits wait for no standby"))
         }
         ("", None) => (Tone::Plain, "there is no synchronous rule".to_owned()),
         (names, _) => (Tone::Good, format!("the rule was carried over: {names}")),
     };
-    (tone, format!("{name} is the primary on timeline {}{fork}; {rule}", taken.timeline))
+    (tone, format!("{name} is the primary on timeline {}{fork}; {rule}", handover.timeline))
 }
 
 /// The rule of the primary before the last handover, by its last sample.
-fn previous_rule(model: Model) -> Option<String> {
+fn previous_sync_rule_text(model: Model) -> Option<String> {
     let old = model.handovers.last()?.old.as_ref()?;
     let names = &model.node(old)?.sample.as_ref()?.settings.synchronous_standby_names;
     Some(names.trim().to_owned()).filter(|names| !names.is_empty())
@@ -393,7 +410,7 @@ fn previous_rule(model: Model) -> Option<String> {
 fn describe_fence(model: Model, name: &NodeName) -> String {
     let runs = |n: &&Node| n.name != *name && runs_as_primary(n);
     let primary = model.primary_node().filter(runs).into_iter();
-    let left: Vec<&str> = primary.chain(model.rivals().filter(runs)).map(|n| n.name.as_str()).collect();
+    let left: Vec<&str> = primary.chain(model.rival_primaries().filter(runs)).map(|n| n.name.as_str()).collect();
     match left.as_slice() {
         [] => format!("{name} is fenced: no primary is running"),
         [only] => format!(
@@ -406,6 +423,6 @@ fn describe_fence(model: Model, name: &NodeName) -> String {
 impl Model<'_> {
     /// Whether a standby is being promoted by hand.
     pub fn is_promoting(self) -> bool {
-        self.active_commands().any(|command| command.promotes().is_some())
+        self.active_commands().any(|command| command.promoted_standby().is_some())
     }
 }

@@ -4,20 +4,20 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::plural;
+use crate::model::basics::text::count_with_noun;
 use crate::model::commands::action::Action;
 use crate::model::commands::checks::require_node;
 use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope, PrimaryEffect};
-use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
+use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
 use crate::model::commands::syntax::spellings;
-use crate::model::commands::{Command, Origin};
+use crate::model::commands::{Command, CommandOrigin};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, OpOutput};
 use crate::model::lessons::script::summarize_result;
 use crate::model::nodes::sql_result::SqlResult;
-use crate::model::nodes::topology::marker;
+use crate::model::nodes::topology::lab_identity_text;
 use crate::model::primaries::row_changes;
-use crate::model::work::ledger::{WriteIds, count, listed, or};
+use crate::model::work::ledger::{WriteIds, count, format_first_ids, ids_union};
 use crate::model::work::node_rows::ClusterReading;
 use crate::model::work::verdict::{self, SplitBrainSide, Verdict, Verification, VerificationInput};
 use crate::model::{LabStage, Model, ModelMut, NodeName, Op, OpId};
@@ -65,7 +65,7 @@ spellings! {
         [] => Verify;
     "reset" "" "restore the lab's initial state":
         [] => Reset;
-    "sql" "NODE TEXT | NODE:SESSION TEXT" "run SQL on a node; with SESSION, in a persistent session of that name" by sql:
+    "sql" "NODE TEXT | NODE:SESSION TEXT" "run SQL on a node; with SESSION, in a persistent session of that name" by parse_sql_command:
     display {
         Self::Sql(sql) => ("{sql}"),
     }
@@ -83,7 +83,9 @@ impl C {
                 needs_confirmation: true,
                 ..CommandFacts::default()
             },
-            Self::Sql(sql) => CommandFacts { observed_on: NodeScope::Named, ..CommandFacts::about(&[&sql.node]) },
+            Self::Sql(sql) => {
+                CommandFacts { observed_on: NodeScope::Named, ..CommandFacts::naming_nodes(&[&sql.node]) }
+            }
         }
     }
 }
@@ -95,15 +97,15 @@ impl Command {
     }
 }
 
-fn sql(a: &str) -> Option<C> {
-    let (target, text) = a.split_once(char::is_whitespace)?;
+fn parse_sql_command(args: &str) -> Option<C> {
+    let (target, text) = args.split_once(char::is_whitespace)?;
     let (node, session) = target.split_once(':').map_or((target, None), |(node, session)| (node, Some(session)));
     let session = session.map(str::parse).transpose().ok()?;
     Some(C::Sql(Sql { node: node.parse().ok()?, session, text: text.trim().to_owned() }))
 }
 
 impl CommandHandler for C {
-    fn validate(&self, model: Model) -> Admission {
+    fn validate(&self, model: Model) -> ValidationResult {
         match self {
             Self::Heartbeat(on) if *on == model.heartbeat => {
                 Err(format!("the heartbeat is already {}", if *on { "on" } else { "off" }))
@@ -116,24 +118,24 @@ impl CommandHandler for C {
         }
     }
 
-    fn warning(&self, _: Model) -> String {
+    fn confirmation_warning(&self, _: Model) -> String {
         "Every node is discarded and the initial cluster is rebuilt. Writes, timelines and added nodes are gone."
             .to_owned()
     }
 
-    fn start(&self, model: &mut ModelMut, origin: Origin) -> Result<Started, String> {
+    fn start(&self, model: &mut ModelMut, origin: CommandOrigin) -> Result<Started, String> {
         Ok(Started::Work(match self.clone() {
-            Self::Heartbeat(on) => return Ok(heartbeat(model, on)),
-            Self::Verify => Action::Verify(model.names().cloned().collect()),
+            Self::Heartbeat(on) => return Ok(set_heartbeat(model, on)),
+            Self::Verify => Action::Verify(model.node_names().cloned().collect()),
             Self::Reset => Action::Reset(model.shared.topology.clone()),
             Self::Sql(sql) => {
                 let opens = sql.session.as_ref().is_some_and(|name| !model.shared.has_session(name));
-                Action::Sql { sql, opens, lesson: origin == Origin::Script }
+                Action::Sql { sql, opens, lesson: origin == CommandOrigin::Script }
             }
         }))
     }
 
-    fn register(&self, model: &mut ModelMut, id: OpId, op: &mut Op) -> Vec<Effect> {
+    fn prepare_operation(&self, model: &mut ModelMut, id: OpId, op: &mut Op) -> Vec<Effect> {
         match self {
             Self::Verify => op.ledger = Some(model.ledger.clone()),
             Self::Reset => {
@@ -160,7 +162,7 @@ impl CommandHandler for C {
             (Self::Verify, OpOutput::Verified(reading)) => record_verification(model, reading, ended.op),
             (Self::Sql(sql), OpOutput::Sql(result)) => {
                 model.shared.sql = Some((sql.node.clone(), result.clone()));
-                if ended.op.origin != Origin::Script {
+                if ended.op.origin != CommandOrigin::Script {
                     model.shared.user_sql.clone_from(&model.shared.sql);
                 }
             }
@@ -170,7 +172,7 @@ impl CommandHandler for C {
         Vec::new()
     }
 
-    fn describe(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
+    fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
         match (self, ended.outcome) {
             (Self::Verify, _) => describe_verdict(model),
             (Self::Sql(Sql { node, .. }), OpOutput::Sql(result)) => match &result.error {
@@ -186,7 +188,7 @@ impl CommandHandler for C {
     }
 }
 
-fn heartbeat(model: &mut ModelMut, on: bool) -> Started {
+fn set_heartbeat(model: &mut ModelMut, on: bool) -> Started {
     model.heartbeat = on;
     model.heartbeat_since = model.shared.now;
     let sentence = if on {
@@ -199,10 +201,13 @@ fn heartbeat(model: &mut ModelMut, on: bool) -> Started {
 
 fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) {
     let (mut reading, meshed) = (reading.clone(), !model.shared.subscription_status.is_empty());
-    let foreign =
-        if meshed { reading.split_off_foreign(&model.clients(), model.primary.as_ref()) } else { WriteIds::default() };
+    let foreign = if meshed {
+        reading.take_other_groups_rows(&model.client_id_range(), model.primary.as_ref())
+    } else {
+        WriteIds::default()
+    };
     let ledger = op.ledger.clone().unwrap_or_else(|| model.ledger.clone());
-    let rivals: Vec<NodeName> = model.rivals().map(|n| n.name.clone()).collect();
+    let rivals: Vec<NodeName> = model.rival_primaries().map(|n| n.name.clone()).collect();
     let mut verification = verdict::evaluate(&VerificationInput {
         at: model.shared.now,
         ledger: &ledger,
@@ -210,16 +215,16 @@ fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) 
         reading: &reading,
         primary: model.primary.as_ref(),
         system_identifier: model.system_identifier,
-        marker: &marker(&model.shared.lab, model.group_name.as_ref()),
+        marker: &lab_identity_text(&model.shared.lab, model.group_name.as_ref()),
         rivals: &rivals,
     });
     verification.asked = op.since;
     verification.missing_wal = model.missing_wal().filter(|_| model.shared.has_external_clients);
     if meshed {
-        (verification.acked, verification.foreign) = (or(&ledger.acked, &ledger.warned), foreign);
+        (verification.acked, verification.foreign) = (ids_union(&ledger.acked, &ledger.warned), foreign);
     }
     // Until a promotion is complete it is unknown which history counts.
-    if model.view().is_promoting() || model.view().handover().is_some() {
+    if model.view().is_promoting() || model.view().active_handover().is_some() {
         let why = "a promotion is in progress".to_owned();
         verification =
             Verification { evaluated: false, lost: 0, stranded: 0, verdict: Verdict::Unknown(why), ..verification };
@@ -242,10 +247,10 @@ fn describe_verdict(model: Model) -> (Tone, String) {
     };
     let own = |(n, s): (&NodeName, &SplitBrainSide)| match count(&s.only) {
         0 => format!("{n} has no writer rows that the others lack"),
-        rows => format!("only {n} has {} of the writer ({})", plural(rows, "row"), listed(&s.only)),
+        rows => format!("only {n} has {} of the writer ({})", count_with_noun(rows, "row"), format_first_ids(&s.only)),
     };
     let sides: String = v.sides.iter().map(own).map(|text| format!("; {text}")).collect();
-    let nodes: String = v.by_node().map(|(_, text)| format!("; {text}")).collect();
+    let nodes: String = v.describe_writes_per_node().map(|(_, text)| format!("; {text}")).collect();
     let written = v
         .written
         .as_deref()

@@ -5,9 +5,9 @@ use crate::model::basics::units::{self, TIMES};
 use crate::model::commands::action::Action;
 use crate::model::commands::checks::require_node;
 use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope};
-use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
+use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
 use crate::model::commands::syntax::spellings;
-use crate::model::commands::{Command, Origin};
+use crate::model::commands::{Command, CommandOrigin};
 use crate::model::lab::journal::Tone;
 use crate::model::network::links::{self, DirectionFaults, LinkEnd, LinkFaultKind, LinkSelector};
 use crate::model::nodes::sample::NodeState;
@@ -28,27 +28,27 @@ const MIN_LIFETIME_US: u64 = 100_000;
 
 spellings! {
     LinkCommand;
-    "cut" "A B | A -> B | 'A... | B...'" "cut links silently: both ways, one way, or between two sets of nodes; an end is a node or client" by (|a| parse_fault(LinkFaultKind::Cut, a)):
+    "cut" "A B | A -> B | 'A... | B...'" "cut links silently: both ways, one way, or between two sets of nodes; an end is a node or client" by (|a| parse_fault_command(LinkFaultKind::Cut, a)):
     "isolate" "A" "cut every link of a node, its clients' too":
         [(end..)] => Inject(LinkFaultKind::Cut, LinkSelector::Of(end));
-    "refuse" "A B | A -> B" "refuse connections: open ones are reset, new ones as they come" by (|a| parse_fault(LinkFaultKind::Refuse, a)):
-    "slow" "A B TIME [±TIME] | A -> B TIME [±TIME]" "delay every byte by TIME each way, with optional jitter (80ms ±10ms)" by slow:
-    "throttle" "A B RATE | A -> B RATE" "limit bandwidth to RATE in each direction (1MB/s)" by throttle:
-    "expire" "A B TIME | A -> B TIME" "reset each connection TIME after it was opened, as some firewalls do (30s)" by expire:
+    "refuse" "A B | A -> B" "refuse connections: open ones are reset, new ones as they come" by (|a| parse_fault_command(LinkFaultKind::Refuse, a)):
+    "slow" "A B TIME [±TIME] | A -> B TIME [±TIME]" "delay every byte by TIME each way, with optional jitter (80ms ±10ms)" by parse_slow:
+    "throttle" "A B RATE | A -> B RATE" "limit bandwidth to RATE in each direction (1MB/s)" by parse_throttle:
+    "expire" "A B TIME | A -> B TIME" "reset each connection TIME after it was opened, as some firewalls do (30s)" by parse_expire:
     "heal" "[A | A B | A -> B]" "heal the faults of a node's links, of one link, or all faults":
         [] => HealAll;
         [(which..)] => Heal(which);
     display {
-        Self::Inject(fault_kind @ (LinkFaultKind::Cut | LinkFaultKind::Refuse), which) => ("{} {which}", fault_kind.verb()),
-        Self::Inject(fault_kind, which) => ("{} {which} {}", fault_kind.verb(), fault_kind.amount()),
+        Self::Inject(fault_kind @ (LinkFaultKind::Cut | LinkFaultKind::Refuse), which) => ("{} {which}", fault_kind.command_verb()),
+        Self::Inject(fault_kind, which) => ("{} {which} {}", fault_kind.command_verb(), fault_kind.format_amount()),
     }
 }
 
 impl C {
     pub(super) fn facts(&self) -> CommandFacts {
         let about = |which: &LinkSelector| {
-            let nodes: Vec<&NodeName> = which.ends().into_iter().filter_map(links::LinkEnd::node).collect();
-            CommandFacts { crosses_groups: true, ..CommandFacts::about(&nodes) }
+            let nodes: Vec<&NodeName> = which.named_ends().into_iter().filter_map(links::LinkEnd::node).collect();
+            CommandFacts { crosses_groups: true, ..CommandFacts::naming_nodes(&nodes) }
         };
         match self {
             Self::Inject(_, which) => about(which),
@@ -70,38 +70,39 @@ impl Command {
 }
 
 /// A single end would mean all its links: that is `isolate`.
-fn parse_fault(parse_fault: LinkFaultKind, a: &str) -> Option<C> {
-    let which = a.parse().ok().filter(|which| !matches!(which, LinkSelector::Of(_)))?;
+fn parse_fault_command(parse_fault: LinkFaultKind, args: &str) -> Option<C> {
+    let which = args.parse().ok().filter(|which| !matches!(which, LinkSelector::Of(_)))?;
     Some(C::Inject(parse_fault, which))
 }
 
 /// The links, and from the first digit on the amount: names begin with a letter.
-fn split_amount(a: &str) -> Option<(&str, &str)> {
-    let starts_number = |(at, blank): &(usize, &str)| a[at + blank.len()..].starts_with(|c: char| c.is_ascii_digit());
-    let (at, _) = a.match_indices(char::is_whitespace).find(starts_number)?;
-    Some(a.split_at(at))
+fn split_links_and_amount(args: &str) -> Option<(&str, &str)> {
+    let starts_number =
+        |(at, blank): &(usize, &str)| args[at + blank.len()..].starts_with(|c: char| c.is_ascii_digit());
+    let (at, _) = args.match_indices(char::is_whitespace).find(starts_number)?;
+    Some(args.split_at(at))
 }
 
-fn slow(a: &str) -> Option<C> {
-    let (which, time) = split_amount(a)?;
-    parse_fault(LinkFaultKind::Slow(time.trim().parse().ok()?), which)
+fn parse_slow(args: &str) -> Option<C> {
+    let (which, time) = split_links_and_amount(args)?;
+    parse_fault_command(LinkFaultKind::Slow(time.trim().parse().ok()?), which)
 }
 
-fn expire(a: &str) -> Option<C> {
-    let (which, time) = split_amount(a)?;
-    parse_fault(
+fn parse_expire(args: &str) -> Option<C> {
+    let (which, time) = split_links_and_amount(args)?;
+    parse_fault_command(
         LinkFaultKind::Expire(units::parse_quantity(time.trim(), TIMES).filter(|us| MIN_LIFETIME_US <= *us)?),
         which,
     )
 }
 
-fn throttle(a: &str) -> Option<C> {
-    let (which, rate) = split_amount(a)?;
-    parse_fault(LinkFaultKind::Throttle(links::rate(rate.trim())?), which)
+fn parse_throttle(args: &str) -> Option<C> {
+    let (which, rate) = split_links_and_amount(args)?;
+    parse_fault_command(LinkFaultKind::Throttle(links::rate(rate.trim())?), which)
 }
 
 impl CommandHandler for C {
-    fn validate(&self, model: Model) -> Admission {
+    fn validate(&self, model: Model) -> ValidationResult {
         match self {
             Self::Inject(kind, which) => validate_inject(model, *kind, which),
             Self::Heal(which) => validate_heal(model, which),
@@ -109,10 +110,10 @@ impl CommandHandler for C {
         }
     }
 
-    fn start(&self, model: &mut ModelMut, _: Origin) -> Result<Started, String> {
+    fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
         match self {
-            Self::Inject(kind, which) => model.shared.links.inject(pairs(model.view(), which), *kind),
-            Self::Heal(which) => model.shared.links.heal(&pairs(model.view(), which)),
+            Self::Inject(kind, which) => model.shared.links.inject(selected_directions(model.view(), which), *kind),
+            Self::Heal(which) => model.shared.links.heal(&selected_directions(model.view(), which)),
             Self::HealAll => {}
         }
         Ok(Started::Work(Action::Links(model.shared.links.clone())))
@@ -125,9 +126,11 @@ impl CommandHandler for C {
         }
     }
 
-    fn describe(&self, model: Model, _: &Completed<'_>) -> (Tone, String) {
+    fn describe_completion(&self, model: Model, _: &Completed<'_>) -> (Tone, String) {
         match self {
-            Self::Inject(kind, which) if !model.has_link(which) => (Tone::Warn, describe_future_fault(*kind, which)),
+            Self::Inject(kind, which) if !model.has_link(which) => {
+                (Tone::Warn, describe_fault_on_unused_link(*kind, which))
+            }
             Self::Inject(kind, which) => (Tone::Warn, describe_fault(model, *kind, which)),
             Self::Heal(which) => (Tone::Good, format!("{} works again", which.describe())),
             Self::HealAll => (Tone::Good, "every link works again".to_owned()),
@@ -136,42 +139,44 @@ impl CommandHandler for C {
 }
 
 /// Each direction of these links.
-fn pairs(model: Model, which: &LinkSelector) -> Vec<(LinkEnd, LinkEnd)> {
-    which.pairs(model.linked().into_iter())
+fn selected_directions(model: Model, which: &LinkSelector) -> Vec<(LinkEnd, LinkEnd)> {
+    which.directed_pairs(model.linked_nodes().into_iter())
 }
 
-fn validate_inject(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> Admission {
-    check_ends(model, which)?;
-    let is_between_nodes = which.is_between_nodes(model.linked().into_iter());
+fn validate_inject(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> ValidationResult {
+    validate_link_ends(model, which)?;
+    let is_between_nodes = which.includes_node_to_node_link(model.linked_nodes().into_iter());
     if let Some(why) = model.shared.platform.direct_links.as_ref().filter(|_| is_between_nodes) {
         return Err(format!("links between nodes can't be faulted here, they are direct: {why}"));
     }
     if let (LinkFaultKind::Refuse, LinkSelector::Toward(a, b)) = (kind, which)
-        && model.connects(b, a)
+        && model.would_connect_to(b, a)
     {
         return Err(format!("{a} opens no connection to {b}; {b} connects to {a}: `refuse {b} -> {a}`"));
     }
-    if pairs(model, which).iter().all(|(a, b)| model.shared.links.direction_faults(a, b).has(kind)) {
-        return Err(format!("{} is already {}", which.describe(), kind.word()));
+    if selected_directions(model, which).iter().all(|(a, b)| model.shared.links.direction_faults(a, b).has(kind)) {
+        return Err(format!("{} is already {}", which.describe(), kind.badge_text()));
     }
     Ok(())
 }
 
 /// All ends exist, and no link leads back to its own end.
-fn check_ends(model: Model, which: &LinkSelector) -> Admission {
-    for end in which.ends() {
-        let Some(node) = end.node().filter(|node| !model.linked().contains(node)) else { continue };
+fn validate_link_ends(model: Model, which: &LinkSelector) -> ValidationResult {
+    for end in which.named_ends() {
+        let Some(node) = end.node().filter(|node| !model.linked_nodes().contains(node)) else { continue };
         require_node(model, node)?;
     }
-    match pairs(model, which).iter().find(|(a, b)| a == b) {
+    match selected_directions(model, which).iter().find(|(a, b)| a == b) {
         Some((a, _)) => Err(format!("{a} has no link to itself")),
         None => Ok(()),
     }
 }
 
-fn validate_heal(model: Model, which: &LinkSelector) -> Admission {
-    check_ends(model, which)?;
-    if pairs(model, which).iter().any(|(a, b)| model.shared.links.direction_faults(a, b) != DirectionFaults::default())
+fn validate_heal(model: Model, which: &LinkSelector) -> ValidationResult {
+    validate_link_ends(model, which)?;
+    if selected_directions(model, which)
+        .iter()
+        .any(|(a, b)| model.shared.links.direction_faults(a, b) != DirectionFaults::default())
     {
         return Ok(());
     }
@@ -184,7 +189,7 @@ fn validate_heal(model: Model, which: &LinkSelector) -> Admission {
 }
 
 fn describe_fault(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> String {
-    let (what, amount, when) = (which.describe(), kind.amount(), describe_deferred_effect(model, which));
+    let (what, amount, when) = (which.describe(), kind.format_amount(), describe_deferred_effect(model, which));
     match (kind, which) {
         (LinkFaultKind::Cut, LinkSelector::Of(end)) => {
             format!("{end} is isolated: {what} is cut, silently; no node is notified")
@@ -199,7 +204,9 @@ fn describe_fault(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> St
             format!("{what} is cut, silently: {b} hears nothing from {a}")
         }
         (LinkFaultKind::Cut, _) => format!("{what} is cut, silently: neither side is notified"),
-        (LinkFaultKind::Refuse, _) => format!("connections are refused on {what}{}", describe_resets(model, which)),
+        (LinkFaultKind::Refuse, _) => {
+            format!("connections are refused on {what}{}", describe_connection_resets(model, which))
+        }
         (LinkFaultKind::Slow(slow), LinkSelector::Toward(..)) => {
             format!("everything on {what} comes {slow} later{when}")
         }
@@ -212,39 +219,39 @@ fn describe_fault(model: Model, kind: LinkFaultKind, which: &LinkSelector) -> St
 }
 
 /// The links that exist among these, each once, beginning with the end that connects.
-fn links(model: Model, which: &LinkSelector) -> Vec<(LinkEnd, LinkEnd)> {
+fn existing_links(model: Model, which: &LinkSelector) -> Vec<(LinkEnd, LinkEnd)> {
     let mut found: Vec<(LinkEnd, LinkEnd)> = Vec::new();
-    for (a, b) in pairs(model, which) {
-        let link = if model.connects(&a, &b) { (a, b) } else { (b, a) };
-        if model.connects(&link.0, &link.1) && !found.contains(&link) {
+    for (a, b) in selected_directions(model, which) {
+        let link = if model.would_connect_to(&a, &b) { (a, b) } else { (b, a) };
+        if model.would_connect_to(&link.0, &link.1) && !found.contains(&link) {
             found.push(link);
         }
     }
     found
 }
 
-fn listed(links: &[&(LinkEnd, LinkEnd)]) -> String {
+fn format_link_list(links: &[&(LinkEnd, LinkEnd)]) -> String {
     links.iter().map(|(from, to)| format!("{to}–{from}")).collect::<Vec<_>>().join(", ")
 }
 
 /// When a delay or limit will show, if some of the links are cut.
 fn describe_deferred_effect(model: Model, which: &LinkSelector) -> String {
-    let all = links(model, which);
+    let all = existing_links(model, which);
     let cut: Vec<&(LinkEnd, LinkEnd)> = all.iter().filter(|(a, b)| model.shared.links.is_cut(a, b)).collect();
     match cut.len() {
         0 => String::new(),
         n if n == all.len() => ", once the cut is healed".to_owned(),
-        _ => format!(", on {} once the cut is healed", listed(&cut)),
+        _ => format!(", on {} once the cut is healed", format_link_list(&cut)),
     }
 }
 
 /// What happens to open connections that are refused from now on, and which nodes notice: cut links and frozen nodes differ.
-fn describe_resets(model: Model, which: &LinkSelector) -> String {
-    let all = links(model, which);
+fn describe_connection_resets(model: Model, which: &LinkSelector) -> String {
+    let all = existing_links(model, which);
     // The nodes at these links for which the predicate holds.
     let named = |predicate: &dyn Fn(&LinkEnd) -> bool, links: &[&(LinkEnd, LinkEnd)]| {
         let among = |end: &LinkEnd| predicate(end) && links.iter().any(|(a, b)| a == end || b == end);
-        let ends = model.names().map(|n| LinkEnd::Node(n.clone())).filter(among);
+        let ends = model.node_names().map(|n| LinkEnd::Node(n.clone())).filter(among);
         ends.map(|end| end.to_string()).collect::<Vec<_>>()
     };
     let (gone, there): (Vec<_>, Vec<_>) = all.iter().partition(|(a, b)| is_down(model, a) || is_down(model, b));
@@ -265,22 +272,22 @@ fn describe_resets(model: Model, which: &LinkSelector) -> String {
         several => format!(": open ones are reset; {} are frozen and learn of it later", several.join(" and ")),
     };
     if !cut.is_empty() {
-        text += &format!("; behind the cut ({}) the reset arrives only once it is healed", listed(&cut));
+        text += &format!("; behind the cut ({}) the reset arrives only once it is healed", format_link_list(&cut));
     }
     text
 }
 
 /// Neither end connects to the other now. The fault stays with the pair, and waits for its first connection.
-fn describe_future_fault(kind: LinkFaultKind, which: &LinkSelector) -> String {
+fn describe_fault_on_unused_link(kind: LinkFaultKind, which: &LinkSelector) -> String {
     let what = which.describe();
     let fault = match kind {
         LinkFaultKind::Cut => "cut".to_owned(),
         LinkFaultKind::Refuse => "refused".to_owned(),
         LinkFaultKind::Slow(slow) => format!("slowed by {slow}"),
-        LinkFaultKind::Throttle(_) => format!("limited to {}", kind.amount()),
-        LinkFaultKind::Expire(_) => format!("reset after {}", kind.amount()),
+        LinkFaultKind::Throttle(_) => format!("limited to {}", kind.format_amount()),
+        LinkFaultKind::Expire(_) => format!("reset after {}", kind.format_amount()),
     };
-    format!("{what} has no connection now; once it has one, it is {fault}")
+    format!("{what} has no connection now; its next connection will be {fault}")
 }
 
 fn is_frozen(model: Model, end: &LinkEnd) -> bool {
@@ -292,5 +299,5 @@ fn is_down(model: Model, end: &LinkEnd) -> bool {
 }
 
 fn can_receive(model: Model, end: &LinkEnd) -> bool {
-    end.node().is_none_or(|n| model.node(n).is_some_and(Node::runs))
+    end.node().is_none_or(|n| model.node(n).is_some_and(Node::is_running))
 }

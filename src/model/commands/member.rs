@@ -2,21 +2,21 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::{plural, singular_or_plural};
+use crate::model::basics::text::{count_with_noun, singular_or_plural};
 use crate::model::commands::action::Action;
 use crate::model::commands::checks::{
     is_streaming, require_no_handover, require_node, require_not_rejoining, require_primary, require_running,
 };
 use crate::model::commands::facts::{CommandFacts, NodeScope, PrimaryEffect, ProcessEffect};
-use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
+use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
 use crate::model::commands::syntax::spellings;
-use crate::model::commands::{Command, Origin};
+use crate::model::commands::{Command, CommandOrigin};
 use crate::model::failover::lineage::{Rejoined, RejoinedBy};
 use crate::model::failover::promotion;
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::{Effect, OpOutput};
 use crate::model::nodes::sample::{NodeState, Role};
-use crate::model::work::ledger::{WriteIds, and, count, listed, or};
+use crate::model::work::ledger::{WriteIds, count, format_first_ids, ids_intersection, ids_union};
 use crate::model::{Model, ModelMut, Node, NodeName, Op, OpId, Stamp};
 
 /// How a node that has left the cluster's history rejoins.
@@ -65,13 +65,13 @@ impl C {
                 validated_against: NodeScope::Named,
                 observed_on: NodeScope::Named,
                 repoints: true,
-                ..CommandFacts::about(&[standby, upstream])
+                ..CommandFacts::naming_nodes(&[standby, upstream])
             },
             Self::FollowAll(n) => CommandFacts {
                 repoints: true,
                 validated_against: NodeScope::AllNodes,
                 observed_on: NodeScope::AllNodes,
-                ..CommandFacts::about(&[n])
+                ..CommandFacts::naming_nodes(&[n])
             },
             Self::Rejoin { node, .. } => CommandFacts {
                 primary_effect: PrimaryEffect::Uncertain,
@@ -79,29 +79,30 @@ impl C {
                 keeps_running_primary: true,
                 validated_against: NodeScope::TargetAndUpstream,
                 observed_on: NodeScope::TargetAndPrimary,
-                ..CommandFacts::of(ProcessEffect::IsCopied, node)
+                ..CommandFacts::with_process_effect(ProcessEffect::IsCopied, node)
             },
             Self::Add { name, from } => CommandFacts {
                 names: Vec::from_iter(from.clone()),
                 creates: Some(name.clone()),
                 observed_on: NodeScope::TargetAndUpstream,
                 repoints: true,
-                ..CommandFacts::of(ProcessEffect::IsCopied, name)
+                ..CommandFacts::with_process_effect(ProcessEffect::IsCopied, name)
             },
             Self::AddFresh(name) => CommandFacts {
                 names: Vec::new(),
                 creates: Some(name.clone()),
-                ..CommandFacts::of(ProcessEffect::Starts, name)
+                ..CommandFacts::with_process_effect(ProcessEffect::Starts, name)
             },
-            Self::Remove(n) => {
-                CommandFacts { needs_confirmation: true, ..CommandFacts::of(ProcessEffect::IsRemoved, n) }
-            }
+            Self::Remove(n) => CommandFacts {
+                needs_confirmation: true,
+                ..CommandFacts::with_process_effect(ProcessEffect::IsRemoved, n)
+            },
         }
     }
 }
 
 impl CommandHandler for C {
-    fn validate(&self, model: Model) -> Admission {
+    fn validate(&self, model: Model) -> ValidationResult {
         match self {
             Self::Follow { standby, upstream } => validate_follow(model, standby, upstream),
             Self::FollowAll(upstream) => validate_follow_all(model, upstream),
@@ -112,12 +113,12 @@ impl CommandHandler for C {
         }
     }
 
-    fn warning(&self, model: Model) -> String {
+    fn confirmation_warning(&self, model: Model) -> String {
         match self {
             Self::Rejoin { node, .. } => format!(
                 "{}{node} becomes a standby. The lab counts the writer's rows that only {node} has, where they can be read. Then everything that \
                  only {node} has is discarded. This can't be undone.",
-                change_of_primary(model)
+                old_and_replacement_primary(model)
                     .map_or(String::new(), |(old, new)| format!("{old} is down: {new} becomes the lab's primary. "))
             ),
             Self::Remove(n) => format!("{n} is removed with all its data. This can't be undone."),
@@ -125,16 +126,22 @@ impl CommandHandler for C {
         }
     }
 
-    fn start(&self, model: &mut ModelMut, _: Origin) -> Result<Started, String> {
+    fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
         let primary = || model.primary.clone().ok_or("there is no primary");
         Ok(Started::Work(match self.clone() {
             Self::Follow { standby, upstream } => Action::Follow { standby, upstream },
             Self::FollowAll(upstream) => {
-                Action::FollowAll { standbys: eligible_standbys(model.view(), &upstream), upstream }
+                Action::FollowAll { standbys: standbys_to_repoint(model.view(), &upstream), upstream }
             }
             Self::Rejoin { node, method } => {
                 let source = primary_to_follow(model.view()).map(|n| n.name.clone()).ok_or("there is no primary")?;
-                Action::Rejoin { histories: model.pair(&node, &source), clients: model.clients(), node, source, method }
+                Action::Rejoin {
+                    histories: model.history_pair(&node, &source),
+                    clients: model.client_id_range(),
+                    node,
+                    source,
+                    method,
+                }
             }
             Self::Add { name, from } => Action::Add { name, upstream: from.map_or_else(primary, Ok)? },
             Self::AddFresh(name) => Action::AddFresh(name),
@@ -142,16 +149,16 @@ impl CommandHandler for C {
         }))
     }
 
-    fn register(&self, model: &mut ModelMut, _: OpId, op: &mut Op) -> Vec<Effect> {
+    fn prepare_operation(&self, model: &mut ModelMut, _: OpId, op: &mut Op) -> Vec<Effect> {
         match self {
-            Self::FollowAll(upstream) => op.targets = eligible_standbys(model.view(), upstream),
+            Self::FollowAll(upstream) => op.targets = standbys_to_repoint(model.view(), upstream),
             Self::Rejoin { node, .. } => {
                 let effects = adopt_running_primary(model);
                 warn_of_timeline_id_clash(model, node);
                 return effects;
             }
-            Self::Add { name, from } => add_to_model(model, name, from.clone().or_else(|| model.primary.clone())),
-            Self::AddFresh(name) => add_to_model(model, name, None),
+            Self::Add { name, from } => add_node_to_model(model, name, from.clone().or_else(|| model.primary.clone())),
+            Self::AddFresh(name) => add_node_to_model(model, name, None),
             Self::Follow { .. } | Self::Remove(_) => {}
         }
         Vec::new()
@@ -165,11 +172,11 @@ impl CommandHandler for C {
 
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
         match self {
-            Self::Follow { standby, upstream } => follow(model, standby, upstream),
+            Self::Follow { standby, upstream } => record_new_upstream(model, standby, upstream),
             Self::FollowAll(upstream) => on_followed_all(model, upstream, ended.outcome, ended.op),
             Self::Rejoin { node, .. } => on_rejoined(model, node, ended.outcome),
             Self::Add { name, .. } | Self::AddFresh(name) => {
-                model.set_state(name, NodeState::Running);
+                model.set_node_state(name, NodeState::Running);
                 if let Some(node) = model.node_mut(name) {
                     node.phase = None;
                 }
@@ -179,7 +186,7 @@ impl CommandHandler for C {
         Vec::new()
     }
 
-    fn describe(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
+    fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
         match (self, ended.outcome) {
             (Self::Follow { standby, upstream }, _) => (Tone::Plain, format!("repointed {standby} to {upstream}")),
             (Self::FollowAll(upstream), OpOutput::Followed { missed }) if !missed.is_empty() => {
@@ -201,7 +208,7 @@ impl CommandHandler for C {
     }
 }
 
-fn validate_follow(model: Model, standby: &NodeName, upstream: &NodeName) -> Admission {
+fn validate_follow(model: Model, standby: &NodeName, upstream: &NodeName) -> ValidationResult {
     require_node(model, upstream)?;
     if standby == upstream {
         return Err(format!("{standby} can't follow itself"));
@@ -221,7 +228,7 @@ fn validate_follow(model: Model, standby: &NodeName, upstream: &NodeName) -> Adm
         Some(Role::Standby) if has_diverged_from(model, standby, upstream) => Err(format!(
             "{standby} has diverged from {upstream}: their histories have forked; `rejoin {standby}` makes it a copy of the primary"
         )),
-        Some(Role::Standby) if follows_already(model, upstream, standby) => {
+        Some(Role::Standby) if is_downstream_of(model, upstream, standby) => {
             let first = model.primary.as_ref().filter(|p| *p != standby);
             let first = first.map_or(String::new(), |p| format!("; `follow {upstream} {p}` first"));
             Err(format!("{upstream} itself follows {standby}; that would create a cycle{first}"))
@@ -236,7 +243,7 @@ fn has_diverged_from(model: Model, node: &NodeName, from: &NodeName) -> bool {
 }
 
 /// Directly or through other nodes.
-fn follows_already(model: Model, node: &NodeName, other: &NodeName) -> bool {
+fn is_downstream_of(model: Model, node: &NodeName, other: &NodeName) -> bool {
     let mut at = model.node(node);
     for _ in 0..model.nodes.len() {
         match at.filter(|n| !n.is_primary()).and_then(|n| n.upstream.as_ref()) {
@@ -248,12 +255,12 @@ fn follows_already(model: Model, node: &NodeName, other: &NodeName) -> bool {
     false
 }
 
-fn require_unused_name(model: Model, name: &NodeName) -> Admission {
+fn require_unused_name(model: Model, name: &NodeName) -> ValidationResult {
     let being_created = model.active_commands().any(|c| c.facts().creates.as_ref() == Some(name));
     if model.node(name).is_some() || being_created { Err(format!("node {name} already exists")) } else { Ok(()) }
 }
 
-fn validate_add(model: Model, name: &NodeName, from: Option<&NodeName>) -> Admission {
+fn validate_add(model: Model, name: &NodeName, from: Option<&NodeName>) -> ValidationResult {
     require_unused_name(model, name)?;
     match from {
         Some(from) => require_running(model, from),
@@ -261,7 +268,7 @@ fn validate_add(model: Model, name: &NodeName, from: Option<&NodeName>) -> Admis
     }
 }
 
-fn validate_remove(model: Model, name: &NodeName) -> Admission {
+fn validate_remove(model: Model, name: &NodeName) -> ValidationResult {
     require_node(model, name)?;
     if model.primary.as_ref() == Some(name) {
         Err(format!("{name} is the primary; promote a standby first, or `reset`"))
@@ -270,9 +277,9 @@ fn validate_remove(model: Model, name: &NodeName) -> Admission {
     }
 }
 
-fn validate_follow_all(model: Model, upstream: &NodeName) -> Admission {
+fn validate_follow_all(model: Model, upstream: &NodeName) -> ValidationResult {
     require_running(model, upstream)?;
-    let none = eligible_standbys(model, upstream).is_empty();
+    let none = standbys_to_repoint(model, upstream).is_empty();
     if none { Err(format!("every eligible standby already follows {upstream}")) } else { Ok(()) }
 }
 
@@ -280,7 +287,7 @@ fn validate_follow_all(model: Model, upstream: &NodeName) -> Admission {
 fn primary_to_follow(model: Model<'_>) -> Option<&Node> {
     let primary = model.group.primary_node();
     let is_down = |node: &Node| node.is_down() && model.pending_start_of(&node.name).is_none();
-    let mut others = model.group.rivals();
+    let mut others = model.group.rival_primaries();
     match (others.next(), others.next()) {
         (Some(other), None) if primary.is_some_and(is_down) => Some(other),
         _ => primary,
@@ -288,25 +295,25 @@ fn primary_to_follow(model: Model<'_>) -> Option<&Node> {
 }
 
 /// The lab's primary and the one that replaces it, if a rejoining server follows another one.
-fn change_of_primary(model: Model) -> Option<(NodeName, NodeName)> {
+fn old_and_replacement_primary(model: Model) -> Option<(NodeName, NodeName)> {
     let new = &primary_to_follow(model)?.name;
     model.primary.clone().filter(|old| old != new).map(|old| (old, new.clone()))
 }
 
 fn adopt_running_primary(model: &mut ModelMut) -> Vec<Effect> {
-    let Some((old, new)) = change_of_primary(model.view()) else { return Vec::new() };
+    let Some((old, new)) = old_and_replacement_primary(model.view()) else { return Vec::new() };
     model.log(Actor::Lab, Tone::Warn, format!("{old} is down: {new} becomes the lab's primary"));
     promotion::become_primary(model, &new, Some(format!("{old} was down, and {new} was kept")))
 }
 
 /// Several nodes may rejoin at once, each on its own, to the same primary.
-fn validate_rejoin(model: Model, name: &NodeName, method: Option<RejoinMethod>) -> Admission {
+fn validate_rejoin(model: Model, name: &NodeName, method: Option<RejoinMethod>) -> ValidationResult {
     require_no_handover(model)?;
     let node = require_node(model, name)?;
     require_not_rejoining(model, name)?;
     let primary = primary_to_follow(model).ok_or("there is no primary to follow; promote a standby first")?;
     if primary.name == *name {
-        let rival = model.rivals().map(|n| &n.name).find(|n| *n != name);
+        let rival = model.rival_primaries().map(|n| &n.name).find(|n| *n != name);
         return Err(match (&node.state, rival) {
             (NodeState::Running, Some(rival)) => format!(
                 "{name} is the lab's primary, and {rival} is a primary too: to keep {name}, `fence {rival}`, then \
@@ -322,7 +329,7 @@ fn validate_rejoin(model: Model, name: &NodeName, method: Option<RejoinMethod>) 
         });
     }
     require_running(model, &primary.name)?;
-    if model.rivals().any(|rival| rival.name == *name) {
+    if model.rival_primaries().any(|rival| rival.name == *name) {
         return Err(format!(
             "{name} runs as a primary alongside {} and may still acknowledge writes; `fence {name}` first, then `rejoin {name}`",
             primary.name
@@ -336,13 +343,17 @@ fn validate_rejoin(model: Model, name: &NodeName, method: Option<RejoinMethod>) 
             "{name} is a separate cluster: its system identifier differs, so it can never follow; `remove {name}` removes it"
         ));
     }
-    if model.is_cut(name, &primary.name) {
+    if model.is_link_cut(name, &primary.name) {
         return Err(format!("the link between {name} and {0} is cut; `heal {name} {0}` first", primary.name));
     }
-    if let Some(why) = model.pair(name, &primary.name).id_collision().filter(|_| method == Some(RejoinMethod::Rewind)) {
+    if let Some(why) = model
+        .history_pair(name, &primary.name)
+        .describe_timeline_id_clash()
+        .filter(|_| method == Some(RejoinMethod::Rewind))
+    {
         return Err(format!("pg_rewind would confuse the timelines: {why}; `rejoin {name}` rebuilds it"));
     }
-    let healthy = node.is_standby() && is_streaming(model, node) && !model.has_diverged(node);
+    let healthy = node.is_standby() && is_streaming(model, node) && !model.has_diverged_from_primary(node);
     if healthy {
         let upstream = node.upstream.as_ref().unwrap_or(&primary.name);
         let follow = if *upstream == primary.name {
@@ -356,16 +367,16 @@ fn validate_rejoin(model: Model, name: &NodeName, method: Option<RejoinMethod>) 
 }
 
 /// The standbys that `follow all` repoints: all running ones, except those that follow `upstream` already and those that it follows itself.
-fn eligible_standbys(model: Model, upstream: &NodeName) -> Vec<NodeName> {
+fn standbys_to_repoint(model: Model, upstream: &NodeName) -> Vec<NodeName> {
     let can = |n: &&Node| !n.follows(upstream) && validate_follow(model, &n.name, upstream).is_ok();
     model.nodes.iter().filter(can).map(|n| n.name.clone()).collect()
 }
 
 /// The screen shows a node while it is being created.
-fn add_to_model(model: &mut ModelMut, name: &NodeName, upstream: Option<NodeName>) {
+fn add_node_to_model(model: &mut ModelMut, name: &NodeName, upstream: Option<NodeName>) {
     if model.node(name).is_none() {
         if let Some(upstream) = &upstream {
-            model.shared.regions.join(name, upstream);
+            model.shared.regions.place_with_upstream(name, upstream);
         }
         let history = upstream.as_ref().and_then(|u| model.node(u)).and_then(|n| n.history);
         model.nodes.push(Node { history, ..Node::new(name.clone(), upstream) });
@@ -375,7 +386,7 @@ fn add_to_model(model: &mut ModelMut, name: &NodeName, upstream: Option<NodeName
 /// Warns before the rejoin begins if a timeline that only the node has shares its number with one of the primary's.
 fn warn_of_timeline_id_clash(model: &mut ModelMut, node: &NodeName) {
     let Some(source) = model.primary.clone() else { return };
-    if let Some(why) = model.pair(node, &source).id_collision() {
+    if let Some(why) = model.history_pair(node, &source).describe_timeline_id_clash() {
         let text = format!(
             "{node} has diverged from {source}: {why}. PostgreSQL compares only numbers, so neither streaming nor pg_rewind would notice. \
              The rows that only {node} has are counted where they can be read, then {node} is rebuilt"
@@ -384,21 +395,21 @@ fn warn_of_timeline_id_clash(model: &mut ModelMut, node: &NodeName) {
     }
 }
 
-fn on_followed_all(model: &mut ModelMut, upstream: &NodeName, happened: &OpOutput, op: &Op) {
-    let OpOutput::Followed { missed } = happened else { return };
-    for standby in eligible_standbys(model.view(), upstream) {
+fn on_followed_all(model: &mut ModelMut, upstream: &NodeName, output: &OpOutput, op: &Op) {
+    let OpOutput::Followed { missed } = output else { return };
+    for standby in standbys_to_repoint(model.view(), upstream) {
         if op.targets.contains(&standby) && !missed.iter().any(|(n, _)| *n == standby) {
-            follow(model, &standby, upstream);
+            record_new_upstream(model, &standby, upstream);
         }
     }
 }
 
-fn on_rejoined(model: &mut ModelMut, name: &NodeName, happened: &OpOutput) {
-    let OpOutput::Rejoined(how) = happened else { return };
-    let served = model.serving().cloned();
-    follow(model, name, &how.source);
+fn on_rejoined(model: &mut ModelMut, name: &NodeName, output: &OpOutput) {
+    let OpOutput::Rejoined(how) = output else { return };
+    let served = model.write_target_name().cloned();
+    record_new_upstream(model, name, &how.source);
     model.copy_history(name, &how.source);
-    model.set_state(name, NodeState::Running);
+    model.set_node_state(name, NodeState::Running);
     if let Some(node) = model.node_mut(name) {
         node.phase = None;
         // It has the settings of its source now.
@@ -415,10 +426,10 @@ fn on_rejoined(model: &mut ModelMut, name: &NodeName, happened: &OpOutput) {
 /// The rows that only this node had are gone: the last verification must not report them any more.
 fn drop_from_verification(model: &mut ModelMut, name: &NodeName) {
     let read = model.verification.take();
-    model.verification = read.and_then(|v| v.without(name, model.primary.as_ref()));
+    model.verification = read.and_then(|v| v.without_node(name, model.primary.as_ref()));
 }
 
-fn follow(model: &mut ModelMut, standby: &NodeName, upstream: &NodeName) {
+fn record_new_upstream(model: &mut ModelMut, standby: &NodeName, upstream: &NodeName) {
     if let Some(node) = model.node_mut(standby) {
         node.reported.forked = false;
         node.upstream = Some(upstream.clone());
@@ -426,12 +437,12 @@ fn follow(model: &mut ModelMut, standby: &NodeName, upstream: &NodeName) {
 }
 
 fn on_removed(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
-    if model.serving() == Some(name) {
+    if model.write_target_name() == Some(name) {
         // The commits that waited there went with it.
         model.reported_waiting = 0;
     }
     model.nodes.retain(|n| n.name != *name);
-    model.shared.links.forget(name);
+    model.shared.links.remove_faults_of_node(name);
     model.shared.regions.forget(name);
     drop_from_verification(model, name);
     if model.writer.plan.target.as_ref() != Some(name) {
@@ -444,26 +455,26 @@ fn on_removed(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
 }
 
 /// Reports the rows that only the rejoining node has, before they are discarded.
-pub fn report_stranded_rows(model: &mut ModelMut, id: OpId, only: &WriteIds) {
+pub fn report_stranded_rows(model: &mut ModelMut, id: OpId, stranded_ids: &WriteIds) {
     let command = model.shared.ops.get(&id).and_then(|op| op.command.as_ref());
-    let Some(Command::Member(C::Rejoin { node, .. })) = command.filter(|_| !only.is_empty()) else { return };
+    let Some(Command::Member(C::Rejoin { node, .. })) = command.filter(|_| !stranded_ids.is_empty()) else { return };
     let node = node.clone();
-    let text = describe_stranded(model.view(), &node, only);
+    let text = describe_stranded(model.view(), &node, stranded_ids);
     model.log(Actor::Lab, Tone::Warn, text);
 }
 
-fn describe_stranded(model: Model, node: &NodeName, only: &WriteIds) -> String {
-    let (rows, acked) = (count(only), acknowledged(model, only));
+fn describe_stranded(model: Model, node: &NodeName, stranded_ids: &WriteIds) -> String {
+    let (rows, acked) = (count(stranded_ids), count_acknowledged(model, stranded_ids));
     format!(
         "{} of the writer {} only on {node}: stranded ({}), {acked} of them acknowledged",
-        plural(rows, "row"),
+        count_with_noun(rows, "row"),
         singular_or_plural(rows, "is", "are"),
-        listed(only)
+        format_first_ids(stranded_ids)
     )
 }
 
-fn acknowledged(model: Model, ids: &WriteIds) -> u64 {
-    count(&and(ids, &or(&model.ledger.acked, &model.ledger.warned)))
+fn count_acknowledged(model: Model, ids: &WriteIds) -> u64 {
+    count(&ids_intersection(ids, &ids_union(&model.ledger.acked, &model.ledger.warned)))
 }
 
 fn describe_rejoin(model: Model, node: &NodeName, how: &Rejoined, since: Stamp) -> (Tone, String) {
@@ -488,11 +499,11 @@ fn describe_rejoin(model: Model, node: &NodeName, how: &Rejoined, since: Stamp) 
         Ok(only) if only.is_empty() && matches!(how.method, RejoinedBy::Straight) => String::new(),
         Ok(only) if only.is_empty() => format!("; {node} had no row of the writer that {} lacks", how.source),
         Ok(only) => {
-            let (n, acked) = (count(only), acknowledged(model, only));
-            let (rows, are) = (plural(n, "row"), singular_or_plural(n, "is", "are"));
+            let (n, acked) = (count(only), count_acknowledged(model, only));
+            let (rows, are) = (count_with_noun(n, "row"), singular_or_plural(n, "is", "are"));
             format!(
                 "; {rows} of the writer that only {node} had ({}) {are} discarded, {acked} of them acknowledged",
-                listed(only)
+                format_first_ids(only)
             )
         }
     };

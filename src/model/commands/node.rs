@@ -1,15 +1,15 @@
 //! Commands for one node: its processes, replay and settings. The journal message for each says which other servers notice at once.
 
 use crate::model::basics::text::is_setting_name;
-use crate::model::basics::text::{plural, singular_or_plural};
+use crate::model::basics::text::{count_with_noun, singular_or_plural};
 use crate::model::commands::action::Action;
 use crate::model::commands::checks::{
     require_down, require_node, require_nodes, require_not_rejoining, require_running, require_up, unknown_state_error,
 };
 use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope, PrimaryEffect, ProcessEffect};
-use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
+use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
 use crate::model::commands::syntax::spellings;
-use crate::model::commands::{Command, Origin};
+use crate::model::commands::{Command, CommandOrigin};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, OpOutput};
 use crate::model::nodes::sample::{NodeState, SenderRow};
@@ -35,7 +35,7 @@ pub enum PowerAction {
 
 impl PowerAction {
     /// The command that does it to this node.
-    pub fn of(self, node: NodeName) -> Command {
+    pub fn command_for(self, node: NodeName) -> Command {
         NodeCommand::PowerAction(self, node).into()
     }
 }
@@ -55,7 +55,7 @@ impl ConfigFile {
     const ALL: [Self; 3] = [Self::Settings, Self::Hba, Self::StandbySignal];
 
     /// Its name in the data directory.
-    pub fn name(self) -> &'static str {
+    pub fn file_name(self) -> &'static str {
         match self {
             Self::Settings => "postgresql.conf",
             Self::Hba => "pg_hba.conf",
@@ -97,15 +97,15 @@ spellings! {
     "replay" "pause NODE | resume NODE" "pause or resume replay on a standby (it keeps receiving WAL)":
         ["pause" node] => PauseReplay(node);
         ["resume" node] => ResumeReplay(node);
-    "set" "NAME VALUE [on NODE]" "change a setting that a reload can change, on one node or on all" by set:
+    "set" "NAME VALUE [on NODE]" "change a setting that a reload can change, on one node or on all" by parse_set:
     "files" "NODE" "show which lines of a server's files differ from PostgreSQL's defaults, and what each means":
         [node] => Files(node);
-    "file" "NODE postgresql.conf SETTING = VALUE | NODE pg_hba.conf LINE | NODE standby.signal" "write a line into a server's file by hand; it is read when the server starts. In primary_conninfo {to NODE} is the address of a node" by file:
+    "file" "NODE postgresql.conf SETTING = VALUE | NODE pg_hba.conf LINE | NODE standby.signal" "write a line into a server's file by hand; it is read when the server starts. In primary_conninfo {to NODE} is the address of a node" by parse_file_command:
     display {
         Self::Set { name, value, node: Some(node) } => ("set {name} '{value}' on {node}"),
         Self::Set { name, value, node: None } => ("set {name} '{value}'"),
-        Self::File { node, file: file @ ConfigFile::StandbySignal, .. } => ("file {node} {}", file.name()),
-        Self::File { node, file, line } => ("file {node} {} {line}", file.name()),
+        Self::File { node, file: file @ ConfigFile::StandbySignal, .. } => ("file {node} {}", file.file_name()),
+        Self::File { node, file, line } => ("file {node} {} {line}", file.file_name()),
     }
 }
 
@@ -113,29 +113,32 @@ impl C {
     pub(super) fn facts(&self) -> CommandFacts {
         let shows_on = NodeScope::TargetAndUpstream;
         match self {
-            Self::PowerAction(PowerAction::Kill | PowerAction::Stop, n) => {
-                CommandFacts { observed_on: shows_on, ..CommandFacts::of(ProcessEffect::Terminates, n) }
-            }
+            Self::PowerAction(PowerAction::Kill | PowerAction::Stop, n) => CommandFacts {
+                observed_on: shows_on,
+                ..CommandFacts::with_process_effect(ProcessEffect::Terminates, n)
+            },
             Self::PowerAction(PowerAction::Start | PowerAction::Restart, n) => CommandFacts {
                 observed_on: shows_on,
                 primary_effect: PrimaryEffect::Uncertain,
-                ..CommandFacts::of(ProcessEffect::Starts, n)
+                ..CommandFacts::with_process_effect(ProcessEffect::Starts, n)
             },
-            Self::PowerAction(PowerAction::Freeze, n) => CommandFacts::of(ProcessEffect::Freezes, n),
+            Self::PowerAction(PowerAction::Freeze, n) => CommandFacts::with_process_effect(ProcessEffect::Freezes, n),
             Self::PowerAction(PowerAction::Thaw, n) => {
-                CommandFacts { observed_on: shows_on, ..CommandFacts::of(ProcessEffect::Thaws, n) }
+                CommandFacts { observed_on: shows_on, ..CommandFacts::with_process_effect(ProcessEffect::Thaws, n) }
             }
-            Self::Raise(n) => CommandFacts { observed_on: shows_on, ..CommandFacts::of(ProcessEffect::Starts, n) },
+            Self::Raise(n) => {
+                CommandFacts { observed_on: shows_on, ..CommandFacts::with_process_effect(ProcessEffect::Starts, n) }
+            }
             Self::PauseReplay(n) | Self::ResumeReplay(n) => CommandFacts {
                 validated_against: NodeScope::Named,
                 observed_on: NodeScope::Named,
-                ..CommandFacts::about(&[n])
+                ..CommandFacts::naming_nodes(&[n])
             },
             Self::Set { node, .. } => {
                 let reach = if node.is_none() { CommandScope::EachGroup } else { CommandScope::Group };
-                CommandFacts { configures: true, scope: reach, ..CommandFacts::about(&Vec::from_iter(node)) }
+                CommandFacts { configures: true, scope: reach, ..CommandFacts::naming_nodes(&Vec::from_iter(node)) }
             }
-            Self::Files(n) => CommandFacts { read_only: true, ..CommandFacts::about(&[n]) },
+            Self::Files(n) => CommandFacts { read_only: true, ..CommandFacts::naming_nodes(&[n]) },
             Self::File { node, line, .. } => {
                 let names = std::iter::once(node.clone()).chain(conninfo_node(line)).collect();
                 CommandFacts { names, ..CommandFacts::default() }
@@ -155,18 +158,20 @@ pub enum SettingContext {
 
 impl Command {
     /// The setting that it changes, the new value, and when the server applies it.
-    pub fn setting(&self) -> Option<(&str, &str, SettingContext)> {
+    pub fn changed_setting(&self) -> Option<(&str, &str, SettingContext)> {
         if let Self::Node(C::Set { name, value, .. }) = self {
             return Some((name, value, SettingContext::Reload));
         }
         let Self::Node(C::File { file: ConfigFile::Settings, line, .. }) = self else { return None };
-        // `primary_conninfo` has a check of its own: `is_safe_line`.
-        assignment(line).filter(|(name, _)| *name != UPSTREAM).map(|(name, value)| (name, value, SettingContext::Start))
+        // `primary_conninfo` has a check of its own: `is_safe_config_line`.
+        parse_conf_assignment(line)
+            .filter(|(name, _)| *name != UPSTREAM)
+            .map(|(name, value)| (name, value, SettingContext::Start))
     }
 }
 
-fn set(a: &str) -> Option<C> {
-    let (name, rest) = a.split_once(|c: char| c.is_whitespace() || c == '=')?;
+fn parse_set(args: &str) -> Option<C> {
+    let (name, rest) = args.split_once(|c: char| c.is_whitespace() || c == '=')?;
     let rest = rest.trim().trim_start_matches('=').trim();
     let on_node = rest.rsplit_once(" on ").and_then(|(value, node)| Some((value.trim(), Some(node.parse().ok()?))));
     let (value, node) = on_node.unwrap_or((rest, None));
@@ -184,21 +189,21 @@ const CONNINFO: [&str; 5] = ["application_name", "host", "password", "port", "us
 /// Allowed authentication methods. `trust` would admit every user of this machine.
 const METHODS: [&str; 4] = ["md5", "peer", "reject", "scram-sha-256"];
 
-fn file(a: &str) -> Option<C> {
-    let (name, rest) = a.split_once(char::is_whitespace)?;
+fn parse_file_command(args: &str) -> Option<C> {
+    let (name, rest) = args.split_once(char::is_whitespace)?;
     let (file, line) = rest.trim().split_once(char::is_whitespace).unwrap_or((rest.trim(), ""));
-    let (node, file) = (name.parse().ok()?, ConfigFile::ALL.into_iter().find(|known| known.name() == file)?);
+    let (node, file) = (name.parse().ok()?, ConfigFile::ALL.into_iter().find(|known| known.file_name() == file)?);
     let line = line.trim();
-    is_safe_line(file, line).then(|| C::File { node, file, line: line.to_owned() })
+    is_safe_config_line(file, line).then(|| C::File { node, file, line: line.to_owned() })
 }
 
 /// Whether an untrusted lesson may write this line: it has the file's own form, reads no other file and doesn't open the server.
-fn is_safe_line(file: ConfigFile, line: &str) -> bool {
+fn is_safe_config_line(file: ConfigFile, line: &str) -> bool {
     let plain = !line.chars().any(char::is_control) && !line.contains('#');
     plain
         && match file {
             ConfigFile::Settings => {
-                assignment(line).is_some_and(|(name, value)| name != UPSTREAM || stays_in_lab(value))
+                parse_conf_assignment(line).is_some_and(|(name, value)| name != UPSTREAM || names_only_lab_hosts(value))
             }
             ConfigFile::Hba => {
                 let fields: Vec<&str> = line.split_whitespace().collect();
@@ -210,14 +215,14 @@ fn is_safe_line(file: ConfigFile, line: &str) -> bool {
 }
 
 /// A host is a name without a dot, and no address: it can't be on the internet.
-fn stays_in_lab(conninfo: &str) -> bool {
-    let known = |(key, value): (&str, &str)| CONNINFO.contains(&key) && (key != "host" || is_bare(value));
+fn names_only_lab_hosts(conninfo: &str) -> bool {
+    let known = |(key, value): (&str, &str)| CONNINFO.contains(&key) && (key != "host" || is_dotless_hostname(value));
     let rest =
         conninfo_node(conninfo).map_or(conninfo.to_owned(), |node| conninfo.replacen(&format!("{{to {node}}}"), "", 1));
     rest.split_whitespace().all(|word| word.split_once('=').is_some_and(known))
 }
 
-fn is_bare(host: &str) -> bool {
+fn is_dotless_hostname(host: &str) -> bool {
     !host.is_empty() && host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
 }
 
@@ -227,7 +232,7 @@ fn conninfo_node(line: &str) -> Option<NodeName> {
 }
 
 /// `name = 'value'`, as a line of postgresql.conf has it.
-fn assignment(line: &str) -> Option<(&str, &str)> {
+fn parse_conf_assignment(line: &str) -> Option<(&str, &str)> {
     let (name, value) = line.split_once('=')?;
     let (name, value) = (name.trim(), unquoted(value.trim()));
     let shape = is_setting_name(name) && !name.contains(char::is_uppercase);
@@ -235,7 +240,7 @@ fn assignment(line: &str) -> Option<(&str, &str)> {
 }
 
 impl CommandHandler for C {
-    fn validate(&self, model: Model) -> Admission {
+    fn validate(&self, model: Model) -> ValidationResult {
         match self {
             Self::PowerAction(PowerAction::Kill, n) => require_up(model, n),
             Self::PowerAction(PowerAction::Stop | PowerAction::Restart, n) | Self::Files(n) => {
@@ -244,38 +249,38 @@ impl CommandHandler for C {
             Self::PowerAction(PowerAction::Start, n) => require_down(model, n),
             Self::PowerAction(PowerAction::Freeze, n) => validate_freeze(model, n),
             Self::PowerAction(PowerAction::Thaw, n) => validate_thaw(model, n),
-            Self::Raise(n) => validate_raise(model, n),
-            Self::PauseReplay(n) => check_replay(model, n, false),
-            Self::ResumeReplay(n) => check_replay(model, n, true),
+            Self::Raise(n) => validate_raise_settings(model, n),
+            Self::PauseReplay(n) => validate_replay_pause(model, n, false),
+            Self::ResumeReplay(n) => validate_replay_pause(model, n, true),
             Self::Set { .. } | Self::File { .. } => require_nodes(model, &self.facts().names),
         }
     }
 
-    fn start(&self, model: &mut ModelMut, _: Origin) -> Result<Started, String> {
+    fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
         Ok(Started::Work(match self.clone() {
             Self::PowerAction(power, node) => Action::Power(power, node),
             Self::Raise(node) => {
-                let low = model.node(&node).map(|n| model.shortfalls(n)).unwrap_or_default();
+                let low = model.node(&node).map(|n| model.setting_shortfalls(n)).unwrap_or_default();
                 Action::Raise { node, settings: low.into_iter().map(|s| (s.setting, s.needed)).collect() }
             }
             Self::PauseReplay(node) => Action::Replay { node, pause: true },
             Self::ResumeReplay(node) => Action::Replay { node, pause: false },
             Self::Set { name, value, node } => {
-                let nodes = node.map_or_else(|| model.names().cloned().collect(), |n| vec![n]);
+                let nodes = node.map_or_else(|| model.node_names().cloned().collect(), |n| vec![n]);
                 Action::Set { nodes, name, value }
             }
             Self::Files(node) => Action::Files(node),
-            Self::File { node, file, line } => Action::File { node, file: file.name(), line },
+            Self::File { node, file, line } => Action::File { node, file: file.file_name(), line },
         }))
     }
 
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
         match self {
-            Self::PowerAction(PowerAction::Kill, n) => model.set_state(n, NodeState::Exited(Some(137))),
-            Self::PowerAction(PowerAction::Stop, n) => model.set_state(n, NodeState::Exited(Some(0))),
-            Self::PowerAction(PowerAction::Freeze, n) => model.set_state(n, NodeState::Frozen),
+            Self::PowerAction(PowerAction::Kill, n) => model.set_node_state(n, NodeState::Exited(Some(137))),
+            Self::PowerAction(PowerAction::Stop, n) => model.set_node_state(n, NodeState::Exited(Some(0))),
+            Self::PowerAction(PowerAction::Freeze, n) => model.set_node_state(n, NodeState::Frozen),
             Self::PowerAction(PowerAction::Start | PowerAction::Restart | PowerAction::Thaw, n) | Self::Raise(n) => {
-                model.set_state(n, NodeState::Running);
+                model.set_node_state(n, NodeState::Running);
                 model.heartbeat_since = model.shared.now;
             }
             Self::PauseReplay(n) => set_replay_paused(model, n, true),
@@ -291,7 +296,7 @@ impl CommandHandler for C {
         Vec::new()
     }
 
-    fn describe(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
+    fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
         match self {
             Self::PowerAction(PowerAction::Kill, n) => (Tone::Warn, describe_kill(model, n)),
             Self::PowerAction(PowerAction::Stop, n) => (Tone::Warn, describe_stop(model, n)),
@@ -315,12 +320,12 @@ impl CommandHandler for C {
                     Tone::Plain,
                     format!(
                         "the files of {n} have {} changed from PostgreSQL's defaults; e shows them",
-                        plural(lines, "line")
+                        count_with_noun(lines, "line")
                     ),
                 )
             }
             Self::File { node, file, .. } => {
-                let text = format!("{} of {node} is written; `restart {node}` makes {node} read it", file.name());
+                let text = format!("{} of {node} is written; `restart {node}` makes {node} read it", file.file_name());
                 (Tone::Plain, text)
             }
         }
@@ -329,28 +334,28 @@ impl CommandHandler for C {
 
 /// On one node, or on all of the group.
 fn record_setting(model: &mut ModelMut, node: Option<&NodeName>, command: &Command) {
-    let Some((name, value, _)) = command.setting() else { return };
+    let Some((name, value, _)) = command.changed_setting() else { return };
     for server in model.nodes.iter_mut().filter(|server| node.is_none_or(|node| server.name == *node)) {
         server.changed.insert(name.to_owned(), value.to_owned());
     }
 }
 
-fn validate_freeze(model: Model, name: &NodeName) -> Admission {
+fn validate_freeze(model: Model, name: &NodeName) -> ValidationResult {
     require_running(model, name)?;
     model.shared.platform.no_freezer.as_ref().map_or(Ok(()), |why| Err(format!("nodes can't be frozen here: {why}")))
 }
 
-fn validate_thaw(model: Model, name: &NodeName) -> Admission {
+fn validate_thaw(model: Model, name: &NodeName) -> ValidationResult {
     if require_node(model, name)?.state == NodeState::Frozen { Ok(()) } else { Err(format!("{name} is not frozen")) }
 }
 
-fn check_replay(model: Model, name: &NodeName, paused: bool) -> Admission {
+fn validate_replay_pause(model: Model, name: &NodeName, paused: bool) -> ValidationResult {
     require_running(model, name)?;
     let node = require_node(model, name)?;
     if node.is_primary() {
         return Err(format!("{name} is a primary: it replays nothing"));
     }
-    if let Some(why) = model.stopped_by(name) {
+    if let Some(why) = model.describe_pausing_shortfall(name) {
         let then = if paused { "; resumed, it would shut down" } else { "" };
         return Err(format!("PostgreSQL has paused replay on {name} itself: {why}{then}. `raise {name}` fixes it"));
     }
@@ -363,7 +368,7 @@ fn check_replay(model: Model, name: &NodeName, paused: bool) -> Admission {
 }
 
 /// A node that is down may be raised, too: started as it is, it would shut down again.
-fn validate_raise(model: Model, name: &NodeName) -> Admission {
+fn validate_raise_settings(model: Model, name: &NodeName) -> ValidationResult {
     let node = require_node(model, name)?;
     require_not_rejoining(model, name)?;
     match node.state {
@@ -371,7 +376,7 @@ fn validate_raise(model: Model, name: &NodeName) -> Admission {
         NodeState::Frozen => return Err(format!("{name} is frozen; `thaw {name}` first")),
         NodeState::Created | NodeState::Unknown => return Err(unknown_state_error(model, name)),
     }
-    if model.shortfalls(node).is_empty() {
+    if model.setting_shortfalls(node).is_empty() {
         return Err(format!("no setting of {name} is known to be too low for a standby"));
     }
     Ok(())
@@ -388,7 +393,7 @@ fn set_replay_paused(model: &mut ModelMut, name: &NodeName, paused: bool) {
 }
 
 fn describe_kill(model: Model, name: &NodeName) -> String {
-    let others: Vec<&str> = model.rivals().filter(|n| n.name != *name).map(|n| n.name.as_str()).collect();
+    let others: Vec<&str> = model.rival_primaries().filter(|n| n.name != *name).map(|n| n.name.as_str()).collect();
     if model.primary.as_ref() == Some(name) {
         // Primaries of other groups keep running.
         let none = match &model.group_name {
@@ -406,7 +411,7 @@ fn describe_kill(model: Model, name: &NodeName) -> String {
     }
     format!(
         "{name} is killed{}",
-        model.node(name).map_or(String::new(), |node| describe_upstream_awareness(model, node))
+        model.node(name).map_or(String::new(), |node| describe_when_upstream_notices(model, node))
     )
 }
 
@@ -416,11 +421,11 @@ fn has_standby(model: Model, server: &Node, standby: &Node) -> bool {
 }
 
 /// The upstream learns of the closed connection over the link from the standby: a cut, delay or limit there holds that back.
-fn describe_upstream_awareness(model: Model, node: &Node) -> String {
+fn describe_when_upstream_notices(model: Model, node: &Node) -> String {
     let Some(upstream) = model.upstream_of(node) else { return String::new() };
     let up = &upstream.name;
     let connected = has_standby(model, upstream, node);
-    let back = model.shared.links.between(&node.name, up);
+    let back = model.shared.links.faults_between_nodes(&node.name, up);
     match upstream.state {
         NodeState::Running if !connected => String::new(),
         NodeState::Running if back.cut => {
@@ -449,7 +454,7 @@ fn describe_stop(model: Model, name: &NodeName) -> String {
     let Some(node) = model.node(name).filter(|n| n.is_primary()) else { return is };
     // It is down by now: its last sample shows which standbys were connected.
     let connected = model.nodes.iter().filter(|n| n.name != *name && model.sender_of(node, n) != SenderMatch::None);
-    let reached = |n: &&Node| n.runs() && !model.is_cut(name, &n.name);
+    let reached = |n: &&Node| n.is_running() && !model.is_link_cut(name, &n.name);
     let (have, lack): (Vec<&Node>, Vec<&Node>) = connected.partition(reached);
     let list = |nodes: &[&Node]| nodes.iter().map(|n| n.name.as_str()).collect::<Vec<_>>().join(", ");
     match (have.as_slice(), lack.as_slice()) {
@@ -471,7 +476,7 @@ fn describe_freeze(model: Model, name: &NodeName) -> String {
     };
     let followed = node.senders().any(|row| !gone(row));
     let follows = upstream.is_some_and(|up| has_standby(model, up, node));
-    let served = model.serving() == Some(name);
+    let served = model.write_target_name() == Some(name);
     if followed || follows || served {
         format!("{name} is frozen: connected but silent. The others give up on it only after a timeout")
     } else {
@@ -495,7 +500,7 @@ mod tests {
             "s1 postgresql.conf primary_conninfo = '{to p} application_name=a'",
         ];
         for line in accepted {
-            let command = file(line).unwrap_or_else(|| panic!("{line} is refused"));
+            let command = parse_file_command(line).unwrap_or_else(|| panic!("{line} is refused"));
             assert_eq!(command.to_string(), format!("file {line}"));
         }
         let refused = [
@@ -516,13 +521,15 @@ mod tests {
             "s1 postgresql.conf primary_conninfo = '{to p} passfile=/etc/passwd'",
         ];
         for line in refused {
-            assert!(file(line).is_none(), "{line} is accepted");
+            assert!(parse_file_command(line).is_none(), "{line} is accepted");
         }
         let setting = |line| {
-            Command::from(file(line).unwrap()).setting().map(|(name, value, when)| format!("{name} {value} {when:?}"))
+            Command::from(parse_file_command(line).unwrap())
+                .changed_setting()
+                .map(|(name, value, when)| format!("{name} {value} {when:?}"))
         };
         assert_eq!(setting("p postgresql.conf archive_command = 'rm'").unwrap(), "archive_command rm Start");
-        let to = file("s1 postgresql.conf primary_conninfo = '{to p}'").unwrap();
+        let to = parse_file_command("s1 postgresql.conf primary_conninfo = '{to p}'").unwrap();
         assert_eq!(to.facts().names, ["s1".parse().unwrap(), "p".parse().unwrap()]);
     }
 }

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::{Command, CommandFacts, NodeScope, Origin, PrimaryEffect};
+use crate::model::commands::{Command, CommandFacts, CommandOrigin, NodeScope, PrimaryEffect};
 use crate::model::failover::handover::Handover;
 use crate::model::work::ledger::Ledger;
 use crate::model::{Group, Model, ModelMut, Node, NodeName, OpId, Shared, Stamp};
@@ -14,7 +14,7 @@ pub struct Op {
     /// Its command; None for the lab's own bring-up.
     pub command: Option<Command>,
     /// Where the command came from.
-    pub origin: Origin,
+    pub origin: CommandOrigin,
     /// When it started.
     pub since: Stamp,
     /// For `verify`: the ledger when it started.
@@ -74,14 +74,14 @@ impl Group {
             NodeScope::Named => facts.names.clone(),
             NodeScope::TargetAndUpstream => target.into_iter().chain(upstream()).cloned().collect(),
             NodeScope::TargetAndPrimary => target.into_iter().chain(&self.primary).cloned().collect(),
-            NodeScope::AllNodes => self.names().cloned().collect(),
+            NodeScope::AllNodes => self.node_names().cloned().collect(),
         }
     }
 }
 
 impl<'a> Model<'a> {
     /// A new operation of this group, not registered yet.
-    pub(in crate::model) fn op(self, command: Option<Command>, origin: Origin) -> Op {
+    pub(in crate::model) fn op(self, command: Option<Command>, origin: CommandOrigin) -> Op {
         Op { command, origin, since: self.shared.now, group: self.number, ..Op::default() }
     }
 
@@ -98,12 +98,12 @@ impl<'a> Model<'a> {
 
     /// The command in progress that creates, starts or rejoins this node.
     pub fn pending_start_of(self, name: &NodeName) -> Option<&'a Command> {
-        self.active_commands().find(|command| command.facts().starts(name))
+        self.active_commands().find(|command| command.facts().starts_node(name))
     }
 
     /// Whether a server that doesn't answer is only starting: it was started a moment ago, or a command in progress starts it.
     pub fn is_starting(self, node: &Node) -> bool {
-        let Some((_, why)) = node.unreachable.as_ref().filter(|_| node.runs()) else {
+        let Some((_, why)) = node.unreachable.as_ref().filter(|_| node.is_running()) else {
             return false;
         };
         let recently =
@@ -118,19 +118,19 @@ impl<'a> Model<'a> {
     }
 
     /// The handover in progress.
-    pub fn handover(self) -> Option<&'a Handover> {
+    pub fn active_handover(self) -> Option<&'a Handover> {
         self.group.handovers.last().filter(|h| self.shared.ops.contains_key(&h.op))
     }
 
     /// The handover whose election waits for more answers.
     pub fn waiting_election(self) -> Option<&'a Handover> {
-        self.handover().filter(|h| !h.waits_for.is_empty())
+        self.active_handover().filter(|h| !h.waits_for.is_empty())
     }
 }
 
 impl ModelMut<'_> {
     /// Registers an operation that the lab itself starts.
-    pub(in crate::model) fn register_op(&mut self, command: Option<Command>, origin: Origin) -> OpId {
+    pub(in crate::model) fn register_op(&mut self, command: Option<Command>, origin: CommandOrigin) -> OpId {
         let id = self.shared.next_op_id();
         let op = self.view().op(command, origin);
         self.shared.ops.insert(id, op);

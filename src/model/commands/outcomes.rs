@@ -1,6 +1,6 @@
 //! Completion of operations: updates the model and reports the result.
 
-use crate::model::basics::text::{plural, singular_or_plural};
+use crate::model::basics::text::{count_with_noun, singular_or_plural};
 use crate::model::commands::handler::{self, Completed};
 use crate::model::commands::operations::MAX_FINISHED_OPS;
 use crate::model::failover::{poll_standbys, promotion};
@@ -10,13 +10,13 @@ use crate::model::lab::{initial_state, wording};
 use crate::model::{ExactStep, LabStage, Model, ModelMut, NodeName, Op, OpId};
 
 /// Handles the end of an operation.
-pub fn complete(model: &mut ModelMut, id: OpId, outcome: OpOutcome) -> Vec<Effect> {
+pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) -> Vec<Effect> {
     let Some(op) = model.shared.ops.remove(&id) else { return Vec::new() };
     let outcome = match outcome {
         OpOutcome { result: Ok(OpOutput::StandbysPolled(answers)), steps } => {
-            if let Some(why) = poll_standbys::cancel_if_obsolete(model, id) {
+            if let Some(why) = poll_standbys::cancel_obsolete_election(model, id) {
                 model.shared.record_result(id, Some(why.clone()));
-                return promotion::handover_failed(model, id, &why);
+                return promotion::on_handover_failed(model, id, &why);
             }
             match poll_standbys::on_poll_result(model, id, &op, &answers, steps.clone()) {
                 Ok(effects) => {
@@ -39,9 +39,9 @@ pub fn complete(model: &mut ModelMut, id: OpId, outcome: OpOutcome) -> Vec<Effec
         (_, Err(why)) => {
             on_failed(model, &op, &why.clone(), outcome.steps.clone());
             model.shared.journal.link_result(op.entry);
-            promotion::handover_failed(model, id, why)
+            promotion::on_handover_failed(model, id, why)
         }
-        (None, Ok(happened)) => on_started(model, happened, outcome.steps.clone()),
+        (None, Ok(happened)) => on_lab_started(model, happened, outcome.steps.clone()),
         (Some(command), Ok(happened)) => {
             let (handler, ended) = (handler::handler_of(command), Completed { id, op: &op, outcome: happened });
             let effects = handler.on_success(model, &ended);
@@ -50,7 +50,7 @@ pub fn complete(model: &mut ModelMut, id: OpId, outcome: OpOutcome) -> Vec<Effec
             {
                 return effects;
             }
-            let (tone, sentence) = handler.describe(model.view(), &ended);
+            let (tone, sentence) = handler.describe_completion(model.view(), &ended);
             model.log_command(command, Actor::Lab, tone, sentence, outcome.steps.clone());
             model.shared.journal.link_result(op.entry);
             effects
@@ -73,9 +73,9 @@ fn record_sql_result(model: &mut ModelMut, id: OpId, outcome: &OpOutcome) {
 }
 
 /// Reports that an idle session ended. If its server is down, that is reported already.
-pub fn session_lost(model: &mut ModelMut, name: &NodeName, message: &str) -> Vec<Effect> {
+pub fn report_lost_session(model: &mut ModelMut, name: &NodeName, message: &str) -> Vec<Effect> {
     if let Some(node) = model.shared.session_lost(name) {
-        let text = wording::session_lost(model.view(), name, &node, message);
+        let text = wording::describe_lost_session(model.view(), name, &node, message);
         model.log(Actor::Lab, Tone::Warn, text);
     }
     Vec::new()
@@ -87,7 +87,7 @@ fn on_failed(model: &mut ModelMut, op: &Op, why: &str, steps: Vec<ExactStep>) {
         Some(command) => handler::handler_of(command).on_failure(model),
     }
     let what = op.command.as_ref().map_or_else(|| "bring-up".to_owned(), ToString::to_string);
-    let why = &last_error(model.view(), op).map_or_else(|| why.to_owned(), |last| format!("{why} ({last})"));
+    let why = &fatal_server_error_of(model.view(), op).map_or_else(|| why.to_owned(), |last| format!("{why} ({last})"));
     if let LabStage::Failed(reason) = &mut model.shared.stage {
         reason.clone_from(why);
     }
@@ -99,7 +99,7 @@ fn on_failed(model: &mut ModelMut, op: &Op, why: &str, steps: Vec<ExactStep>) {
 }
 
 /// The FATAL or PANIC of a server that ended during the operation, and how to fix it.
-fn last_error(model: Model, op: &Op) -> Option<String> {
+fn fatal_server_error_of(model: Model, op: &Op) -> Option<String> {
     let dead = model.nodes.iter().filter(|n| n.is_down() && n.state_since >= op.since);
     let mut lines = dead.flat_map(|n| n.logs.iter().rev().map(move |l| (&n.name, l)));
     let (name, last) = lines.find(|(_, l)| {
@@ -124,13 +124,13 @@ fn last_error(model: Model, op: &Op) -> Option<String> {
     Some(format!("{name}: {}{}{fix}", wrong.unwrap_or_default(), last.line.text))
 }
 
-fn on_started(model: &mut ModelMut, happened: &OpOutput, steps: Vec<ExactStep>) -> Vec<Effect> {
-    let effects = initial_state::go_live(model, happened);
+fn on_lab_started(model: &mut ModelMut, output: &OpOutput, steps: Vec<ExactStep>) -> Vec<Effect> {
+    let effects = initial_state::start_writer_and_heartbeat(model, output);
     let count = model.shared.topology.nodes.len() as u64;
     let ms = model.shared.bring_up_ms.unwrap_or_default();
     let text = format!(
         "{} {} up after {:.1} s: PostgreSQL {} ({})",
-        plural(count, "node"),
+        count_with_noun(count, "node"),
         singular_or_plural(count, "is", "are"),
         ms as f64 / 1e3,
         model.shared.postgres,

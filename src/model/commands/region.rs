@@ -3,9 +3,9 @@
 use crate::model::basics::units::{self, TIMES, format_exact};
 use crate::model::commands::action::Action;
 use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope};
-use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
+use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
 use crate::model::commands::syntax::spellings;
-use crate::model::commands::{Command, Origin, PowerAction};
+use crate::model::commands::{Command, CommandOrigin, PowerAction};
 use crate::model::lab::journal::Tone;
 use crate::model::network::links::LinkFaultKind;
 use crate::model::network::regions::Regions;
@@ -43,7 +43,7 @@ spellings! {
         ["heal" region] => Region(RegionAction::Heal, region);
         ["down" region] => Region(RegionAction::Down, region);
         ["up" region] => Region(RegionAction::Up, region);
-    "distance" "REGION REGION TIME" "set the round-trip time between two regions (80ms: 40 ms each way)" by distance:
+    "distance" "REGION REGION TIME" "set the round-trip time between two regions (80ms: 40 ms each way)" by parse_distance:
     display {
         Self::Distance { between: [a, b], round_trip_us } => ("distance {a} {b} {}", format_exact(*round_trip_us, TIMES)),
     }
@@ -59,29 +59,29 @@ impl C {
 
 impl Command {
     /// For `region down` and `region up`: the commands for each server there.
-    pub fn expand(&self, regions: &Regions) -> Option<Vec<Self>> {
+    pub fn expand_region_to_nodes(&self, regions: &Regions) -> Option<Vec<Self>> {
         let Self::Region(C::Region(what, region)) = self else { return None };
         let power = match what {
             RegionAction::Down => PowerAction::Kill,
             RegionAction::Up => PowerAction::Start,
             RegionAction::Cut | RegionAction::Heal => return None,
         };
-        Some(regions.nodes_in(region).map(|node| power.of(node.clone())).collect())
+        Some(regions.nodes_in(region).map(|node| power.command_for(node.clone())).collect())
     }
 }
 
-fn distance(a: &str) -> Option<C> {
-    let [one, other, time] = a.split_whitespace().collect::<Vec<_>>()[..] else { return None };
+fn parse_distance(args: &str) -> Option<C> {
+    let [one, other, time] = args.split_whitespace().collect::<Vec<_>>()[..] else { return None };
     let round_trip_us = units::parse_quantity(time, TIMES).filter(|us| (1..=MAX_ROUND_TRIP_US).contains(us))?;
     Some(C::Distance { between: [one.parse().ok()?, other.parse().ok()?], round_trip_us })
 }
 
 impl CommandHandler for C {
-    fn validate(&self, model: Model) -> Admission {
+    fn validate(&self, model: Model) -> ValidationResult {
         match self {
             Self::Region(what, region) => {
                 require_region(model, region)?;
-                let crossing = model.shared.regions.crossing(region);
+                let crossing = model.shared.regions.directions_crossing(region);
                 if crossing.is_empty() {
                     return Err(format!("all servers and clients are in {region}"));
                 }
@@ -103,12 +103,14 @@ impl CommandHandler for C {
         }
     }
 
-    fn start(&self, model: &mut ModelMut, _: Origin) -> Result<Started, String> {
+    fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
         match self {
             Self::Region(RegionAction::Cut, region) => {
-                model.shared.links.inject(model.shared.regions.crossing(region), LinkFaultKind::Cut)
+                model.shared.links.inject(model.shared.regions.directions_crossing(region), LinkFaultKind::Cut);
             }
-            Self::Region(RegionAction::Heal, region) => model.shared.links.heal(&model.shared.regions.crossing(region)),
+            Self::Region(RegionAction::Heal, region) => {
+                model.shared.links.heal(&model.shared.regions.directions_crossing(region));
+            }
             Self::Region(RegionAction::Down | RegionAction::Up, region) => {
                 return Err(format!("{region} has no server"));
             }
@@ -120,7 +122,7 @@ impl CommandHandler for C {
         Ok(Started::Work(Action::Links(model.shared.links.clone())))
     }
 
-    fn describe(&self, _: Model, _: &Completed<'_>) -> (Tone, String) {
+    fn describe_completion(&self, _: Model, _: &Completed<'_>) -> (Tone, String) {
         match self {
             Self::Region(RegionAction::Heal, region) => {
                 (Tone::Good, format!("{region} reaches all other regions again"))
@@ -136,8 +138,8 @@ impl CommandHandler for C {
     }
 }
 
-pub(super) fn require_region(model: Model, region: &RegionName) -> Admission {
-    let all = model.shared.regions.all();
+pub(super) fn require_region(model: Model, region: &RegionName) -> ValidationResult {
+    let all = model.shared.regions.region_names();
     if all.contains(&region) {
         return Ok(());
     }

@@ -2,9 +2,9 @@
 //! command waits for the next sample.
 
 use crate::model::commands::action::Action;
-use crate::model::commands::admit::{admit_now, awaits_sample};
-use crate::model::commands::handler::{self, Admission, Started};
-use crate::model::commands::{Command, NodeCommand, Origin, PowerAction};
+use crate::model::commands::admit::{admit_by_latest_samples, needs_fresh_sample};
+use crate::model::commands::handler::{self, Started, ValidationResult};
+use crate::model::commands::{Command, CommandOrigin, NodeCommand, PowerAction};
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::Effect;
 use crate::model::lessons::script::Script;
@@ -15,8 +15,8 @@ use crate::model::{Fault, Group, Model, ModelMut, Node, NodeName, Op, OpId};
 pub type Accepted = (Vec<OpId>, Vec<Effect>);
 
 /// Runs a command of the lab itself, and reports a refusal.
-pub fn run_internal(model: &mut ModelMut, command: Command) -> Vec<Effect> {
-    match request(model, command.clone(), Origin::Lab) {
+pub fn run_lab_issued_command(model: &mut ModelMut, command: Command) -> Vec<Effect> {
+    match start_or_defer_command(model, command.clone(), CommandOrigin::Lab) {
         Ok((_, effects)) => effects,
         Err(why) => {
             model.log(Actor::Lab, Tone::Bad, format!("{command}: {why}"));
@@ -26,21 +26,25 @@ pub fn run_internal(model: &mut ModelMut, command: Command) -> Vec<Effect> {
 }
 
 /// Starts a command, or defers it until a new sample; the error says why it is refused.
-pub fn request(model: &mut ModelMut, command: Command, origin: Origin) -> Result<Accepted, String> {
-    let verdict = admit_now(model.view(), &command);
-    if must_wait(model.view(), &command, &verdict) {
+pub fn start_or_defer_command(
+    model: &mut ModelMut,
+    command: Command,
+    origin: CommandOrigin,
+) -> Result<Accepted, String> {
+    let verdict = admit_by_latest_samples(model.view(), &command);
+    if must_wait_for_sample(model.view(), &command, &verdict) {
         let id = model.shared.next_op_id();
         let op = Op { deferred: true, ..model.view().op(Some(command), origin) };
         model.shared.ops.insert(id, op);
         return Ok((vec![id], Vec::new()));
     }
     verdict?;
-    start(model, None, command, origin)
+    start_admitted_command(model, None, command, origin)
 }
 
 /// A node that rejoins loses what only it has: `rejoin` never relies on an outdated sample, not even on one that allows it.
-fn must_wait(model: Model, command: &Command, verdict: &Admission) -> bool {
-    (verdict.is_err() || command.facts().is_rejoin()) && awaits_sample(model, command)
+fn must_wait_for_sample(model: Model, command: &Command, verdict: &ValidationResult) -> bool {
+    (verdict.is_err() || command.facts().is_rejoin()) && needs_fresh_sample(model, command)
 }
 
 /// Starts or refuses the deferred commands whose sample has arrived.
@@ -51,16 +55,16 @@ pub fn resume_deferred(model: &mut ModelMut) -> Vec<Effect> {
     for id in waiting {
         let Some(op) = model.shared.ops.remove(&id) else { continue };
         let Some(command) = op.command.clone() else { continue };
-        let verdict = admit_now(model.view(), &command);
-        if must_wait(model.view(), &command, &verdict) {
+        let verdict = admit_by_latest_samples(model.view(), &command);
+        if must_wait_for_sample(model.view(), &command, &verdict) {
             model.shared.ops.insert(id, op);
             continue;
         }
-        match verdict.and_then(|()| start(model, Some(id), command.clone(), op.origin)) {
+        match verdict.and_then(|()| start_admitted_command(model, Some(id), command.clone(), op.origin)) {
             Ok((_, work)) => effects.extend(work),
             Err(why) => {
                 // A lesson reports itself what became of its step.
-                if op.origin != Origin::Script {
+                if op.origin != CommandOrigin::Script {
                     model.log(op.origin.into(), Tone::Bad, format!("{command}: {why}"));
                 }
                 model.shared.record_result(id, Some(why));
@@ -71,7 +75,12 @@ pub fn resume_deferred(model: &mut ModelMut) -> Vec<Effect> {
 }
 
 /// Starts an admitted command. `waited`: the number under which the command waited, if it did.
-pub fn start(model: &mut ModelMut, waited: Option<OpId>, command: Command, origin: Origin) -> Result<Accepted, String> {
+pub fn start_admitted_command(
+    model: &mut ModelMut,
+    deferred_id: Option<OpId>,
+    command: Command,
+    origin: CommandOrigin,
+) -> Result<Accepted, String> {
     if command == Command::HEAL {
         return heal_all(model, origin);
     }
@@ -84,51 +93,50 @@ pub fn start(model: &mut ModelMut, waited: Option<OpId>, command: Command, origi
         Started::Merged(id) => return Ok((vec![id], Vec::new())),
         Started::Work(action) => action,
     };
-    let id = waited.unwrap_or_else(|| model.shared.next_op_id());
+    let id = deferred_id.unwrap_or_else(|| model.shared.next_op_id());
     // Of a statement that a lesson repeats, the journal has the first try and the last answer.
-    let again = origin == Origin::Script && model.shared.script.as_ref().is_some_and(Script::is_retrying);
+    let again = origin == CommandOrigin::Script && model.shared.script.as_ref().is_some_and(Script::is_retrying);
     let entry = if again {
         model.shared.journal.last_with(&command.to_string())
     } else {
         model.log_command(&command, origin.into(), Tone::Plain, command.to_string(), Vec::new());
-        model.shared.journal.written().checked_sub(1)
+        model.shared.journal.total_entries_written().checked_sub(1)
     };
     // Of several faults that take a node out of service the first counts, until it is healthy again (see `downtime`).
-    if let Some(node) = command.facts().victim() {
+    if let Some(node) = command.facts().node_taken_down() {
         model.group.fault_at.entry(node.clone()).or_insert(model.shared.now);
     }
     let mut op = Op { entry, is_retry: again, ..model.view().op(Some(command.clone()), origin) };
-    let mut effects = handler.register(model, id, &mut op);
+    let mut effects = handler.prepare_operation(model, id, &mut op);
     model.shared.ops.insert(id, op);
     effects.push(Effect::Run(id, action));
     Ok((vec![id], effects))
 }
 
 /// `heal`: each fault by its own command. A former primary that is down stays down: started, it would be a second one.
-fn heal_all(model: &mut ModelMut, origin: Origin) -> Result<Accepted, String> {
+fn heal_all(model: &mut ModelMut, origin: CommandOrigin) -> Result<Accepted, String> {
     let fixes: Vec<Command> = model
         .view()
         .faults()
         .into_iter()
         .filter_map(|fault| match fault {
-            Fault::Frozen(n) => Some(PowerAction::Thaw.of(n)),
+            Fault::Frozen(n) => Some(PowerAction::Thaw.command_for(n)),
             Fault::ReplayStopped(n, _) => Some(NodeCommand::Raise(n).into()),
             // A setting is too low: resumed, replay would stop again.
-            Fault::ReplayPaused(n) if model.has_low_setting(&n) => Some(NodeCommand::Raise(n).into()),
+            Fault::ReplayPaused(n) if model.has_setting_below_primary(&n) => Some(NodeCommand::Raise(n).into()),
             Fault::ReplayPaused(n) => Some(NodeCommand::ResumeReplay(n).into()),
             Fault::Link(_) | Fault::Isolated(_) | Fault::CutOff(_) | Fault::Rival(_) => None,
             Fault::Down(n) if model.view().pending_start_of(&n).is_some() => None,
-            Fault::Down(n) if model.restarts_as_standby(&n) && model.has_low_setting(&n) => {
+            Fault::Down(n) if model.restarts_as_standby(&n) && model.has_setting_below_primary(&n) => {
                 Some(NodeCommand::Raise(n).into())
             }
-            Fault::Down(n) => {
-                (model.primary.as_ref() == Some(&n) || model.restarts_as_standby(&n)).then(|| PowerAction::Start.of(n))
-            }
+            Fault::Down(n) => (model.primary.as_ref() == Some(&n) || model.restarts_as_standby(&n))
+                .then(|| PowerAction::Start.command_for(n)),
         })
         .collect();
     model.log(origin.into(), Tone::Plain, "heal");
-    let entry = model.shared.journal.written().checked_sub(1);
-    report_orphans(model);
+    let entry = model.shared.journal.total_entries_written().checked_sub(1);
+    report_orphaned_standbys(model);
     report_former_primaries(model);
     if model.view().faults().is_empty() {
         model.log(Actor::Lab, Tone::Plain, "there is no fault to heal");
@@ -136,7 +144,7 @@ fn heal_all(model: &mut ModelMut, origin: Origin) -> Result<Accepted, String> {
     let (mut ids, mut effects, mut refused) = (Vec::new(), Vec::new(), None);
     if !model.shared.links.is_healthy() {
         model.shared.links = Links::default();
-        ids.push(model.register_op(Some(Command::HEAL), Origin::Lab));
+        ids.push(model.register_op(Some(Command::HEAL), CommandOrigin::Lab));
         if let Some(op) = model.shared.ops.get_mut(&ids[0]) {
             op.entry = entry;
         }
@@ -144,7 +152,7 @@ fn heal_all(model: &mut ModelMut, origin: Origin) -> Result<Accepted, String> {
     }
     for fix in fixes {
         // The other commands have started: one that is refused must not end them.
-        match request(model, fix.clone(), Origin::Lab) {
+        match start_or_defer_command(model, fix.clone(), CommandOrigin::Lab) {
             Ok((more, work)) => {
                 ids.extend(more);
                 effects.extend(work);
@@ -179,7 +187,7 @@ fn report_former_primaries(model: &mut ModelMut) {
 }
 
 /// Says how a standby whose upstream is down for good can follow the current primary.
-fn report_orphans(model: &mut ModelMut) {
+fn report_orphaned_standbys(model: &mut ModelMut) {
     let Some(primary) = model.primary.clone() else { return };
     let is_lost = |name: &NodeName| {
         *name != primary
@@ -190,7 +198,7 @@ fn report_orphans(model: &mut ModelMut) {
     let orphans = model
         .nodes
         .iter()
-        .filter(|n| n.answers() && !is_rejoining(&n.name) && n.upstream.as_ref().is_some_and(is_lost));
+        .filter(|n| n.is_responding() && !is_rejoining(&n.name) && n.upstream.as_ref().is_some_and(is_lost));
     let texts: Vec<String> = orphans
         .filter_map(|n| {
             Some(format!("{0} still follows {1}, which is down: `follow {0} {primary}`", n.name, n.upstream.as_ref()?))
@@ -202,8 +210,8 @@ fn report_orphans(model: &mut ModelMut) {
 }
 
 impl Group {
-    fn has_low_setting(&self, name: &NodeName) -> bool {
-        self.node(name).is_some_and(|n| !self.shortfalls(n).is_empty())
+    fn has_setting_below_primary(&self, name: &NodeName) -> bool {
+        self.node(name).is_some_and(|n| !self.setting_shortfalls(n).is_empty())
     }
 
     /// Whether a node that is down rejoins as a standby when started: it was one at its last sample.

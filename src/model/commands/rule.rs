@@ -1,12 +1,12 @@
 //! The synchronous rule, and commits that wait for it. These commands act on the server that the clients write to.
 
 use crate::model::basics::terms::SyncState;
-use crate::model::basics::text::plural;
-use crate::model::commands::Origin;
+use crate::model::basics::text::count_with_noun;
+use crate::model::commands::CommandOrigin;
 use crate::model::commands::action::Action;
 use crate::model::commands::checks::require_primary;
 use crate::model::commands::facts::CommandFacts;
-use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
+use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
 use crate::model::commands::syntax::spellings;
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::{Effect, OpOutput};
@@ -39,15 +39,15 @@ impl RuleCommand {
 }
 
 impl CommandHandler for RuleCommand {
-    fn validate(&self, model: Model) -> Admission {
+    fn validate(&self, model: Model) -> ValidationResult {
         if model.is_comparing_rules() {
             return Err("`compare rules` is in progress and sets its own rules".to_owned());
         }
-        require_primary(model.serving_node())
+        require_primary(model.write_target_node())
     }
 
-    fn start(&self, model: &mut ModelMut, _: Origin) -> Result<Started, String> {
-        let node = model.serving().cloned().ok_or("there is no primary")?;
+    fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
+        let node = model.write_target_name().cloned().ok_or("there is no primary")?;
         Ok(Started::Work(match self {
             Self::Sync(rule) => Action::ApplyRule { node, rule: rule.clone(), nudge: model.heartbeat },
             Self::Cancel => Action::CancelWaiting { node, terminate: false },
@@ -55,29 +55,29 @@ impl CommandHandler for RuleCommand {
         }))
     }
 
-    fn register(&self, model: &mut ModelMut, _: OpId, _: &mut Op) -> Vec<Effect> {
+    fn prepare_operation(&self, model: &mut ModelMut, _: OpId, _: &mut Op) -> Vec<Effect> {
         if let Self::Sync(rule) = self {
             model.sampled_rule = None;
-            warn_of_unknown_names(model, rule);
+            warn_of_unknown_standbys(model, rule);
         }
         Vec::new()
     }
 
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
         if let OpOutput::Rule { names } = ended.outcome {
-            rule_applied(model, names);
+            record_applied_sync_rule(model, names);
         }
         Vec::new()
     }
 
-    fn describe(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
+    fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
         let sessions = if let OpOutput::Sessions(n) = ended.outcome { *n } else { 0 };
         match self {
             Self::Sync(rule) if rule.is_on() => {
                 (Tone::Good, format!("the rule is in force. {}", model.describe_rule()))
             }
             Self::Sync(_) => {
-                let server = model.serving().map_or("the primary", NodeName::as_str);
+                let server = model.write_target_name().map_or("the primary", NodeName::as_str);
                 (Tone::Plain, format!("the rule is off: commits return when {server} has flushed them"))
             }
             Self::Cancel | Self::Terminate if sessions == 0 => {
@@ -90,11 +90,11 @@ impl CommandHandler for RuleCommand {
 }
 
 /// PostgreSQL accepts names that no standby has, and says nothing.
-fn warn_of_unknown_names(model: &mut ModelMut, rule: &SyncRule) {
+fn warn_of_unknown_standbys(model: &mut ModelMut, rule: &SyncRule) {
     let (effective, candidates) = (model.effective_rule(rule), model.view().sync_candidates(rule));
     let there = candidates.iter().filter(|c| c.state.is_some()).count();
-    let enough = effective.names().iter().any(|n| n == "*") || there >= rule.needed() as usize;
-    let server = model.serving().filter(|_| effective.names().len() < rule.names().len());
+    let enough = effective.names().iter().any(|n| n == "*") || there >= rule.required_confirmations() as usize;
+    let server = model.write_target_name().filter(|_| effective.names().len() < rule.names().len());
     let (tone, then) = if enough {
         (Tone::Plain, "commits wait for the others of the rule")
     } else {
@@ -115,34 +115,35 @@ fn warn_of_unknown_names(model: &mut ModelMut, rule: &SyncRule) {
     }
 }
 
-fn rule_applied(model: &mut ModelMut, names: &str) {
+fn record_applied_sync_rule(model: &mut ModelMut, sync_standby_names: &str) {
     model.sampled_rule = None;
-    model.ledger.had_sync_rule |= !names.is_empty();
-    let server = model.serving().cloned();
+    model.ledger.had_sync_rule |= !sync_standby_names.is_empty();
+    let server = model.write_target_name().cloned();
     if let Some(sample) = server.and_then(|p| model.node_mut(&p)).and_then(|n| n.sample.as_mut()) {
-        if sample.settings.synchronous_standby_names != names {
+        if sample.settings.synchronous_standby_names != sync_standby_names {
             // The next sample shows which standbys count under the new rule.
             sample.senders.iter_mut().for_each(|row| row.sync_state = SyncState::Async);
         }
-        names.clone_into(&mut sample.settings.synchronous_standby_names);
+        sync_standby_names.clone_into(&mut sample.settings.synchronous_standby_names);
     }
 }
 
 /// The server answers the clients whose waits were cancelled, but a cut link blocks the answer.
-fn describe_cancel(model: Model, waits: u64) -> String {
-    let server = model.serving();
+fn describe_cancel(model: Model, cancelled_waits: u64) -> String {
+    let server = model.write_target_name();
     let cut =
         server.is_some_and(|s| model.shared.links.direction_faults(&LinkEnd::Node(s.clone()), &LinkEnd::Client).cut);
-    let but = match (cut, waits) {
+    let but = match (cut, cancelled_waits) {
         (false, _) => "",
         (true, 1) => ", which the cut keeps from the client",
         (true, _) => ", which the cut keeps from the clients",
     };
     let server = server.map_or("the primary", NodeName::as_str);
-    let (those, they) = if waits == 1 { ("that commit is", "it is") } else { ("those commits are", "they are") };
+    let (those, they) =
+        if cancelled_waits == 1 { ("that commit is", "it is") } else { ("those commits are", "they are") };
     format!(
         "{} cancelled: {those} acknowledged with a warning{but}; {they} there on {server}, perhaps nowhere else",
-        plural(waits, "wait")
+        count_with_noun(cancelled_waits, "wait")
     )
 }
 
@@ -152,5 +153,5 @@ fn describe_terminate(sessions: u64) -> String {
     } else {
         "their clients never learn that the commits are"
     };
-    format!("{} ended: {whose} there", plural(sessions, "session"))
+    format!("{} ended: {whose} there", count_with_noun(sessions, "session"))
 }

@@ -1,10 +1,10 @@
 //! Rows that several groups have: provoke a conflict, compare the copies, reconcile them.
 
-use crate::model::commands::Origin;
+use crate::model::commands::CommandOrigin;
 use crate::model::commands::action::Action;
 use crate::model::commands::checks::require_idle_subscriptions;
 use crate::model::commands::facts::{CommandFacts, CommandScope};
-use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
+use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
 use crate::model::commands::subscriptions::subscribed_primaries;
 use crate::model::commands::syntax::spellings;
 use crate::model::lab::journal::Tone;
@@ -47,7 +47,7 @@ spellings! {
 
 impl C {
     /// The groups that it names.
-    pub fn sides(&self) -> &[GroupName; 2] {
+    pub fn named_groups(&self) -> &[GroupName; 2] {
         match self {
             Self::Conflict(_, sides)
             | Self::Diff { sides, .. }
@@ -59,7 +59,7 @@ impl C {
 
     /// Whether another command does the same: a comparison and a repair have no direction.
     pub(super) fn is_equivalent(&self, other: &Self) -> bool {
-        let [a, b] = other.sides().clone();
+        let [a, b] = other.named_groups().clone();
         let reversed = match other {
             Self::Diff { table, .. } => Self::Diff { sides: [b, a], table: table.clone() },
             Self::Resolve { keep, table, .. } => {
@@ -71,7 +71,7 @@ impl C {
     }
 
     /// The table whose rows it is about.
-    pub fn table(&self) -> &str {
+    pub fn table_name(&self) -> &str {
         let named = match self {
             Self::Diff { table, .. } | Self::Resolve { table, .. } => table.as_deref(),
             Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) => None,
@@ -93,9 +93,9 @@ impl C {
 }
 
 impl CommandHandler for C {
-    fn validate(&self, model: Model) -> Admission {
+    fn validate(&self, model: Model) -> ValidationResult {
         require_idle_subscriptions(model)?;
-        let [a, b] = self.sides();
+        let [a, b] = self.named_groups();
         let (there, back) = subscriptions_between(model, a, b)?;
         if let Some(subscription) =
             [there, back].into_iter().find(|subscription| subscription.state == SubscriptionState::Unseen)
@@ -103,7 +103,7 @@ impl CommandHandler for C {
             return Err(format!("{} does not answer", subscription.subscriber));
         }
         let leads_out = |s: &SubscriptionStatus| [a, b].contains(&&s.from) && ![a, b].contains(&&s.to);
-        let is_cut = model.is_cut(&there.publisher, &there.subscriber);
+        let is_cut = model.is_link_cut(&there.publisher, &there.subscriber);
         match self {
             Self::Rehearse(_) if model.shared.subscription_status.iter().any(leads_out) => Err(format!(
                 "other groups subscribe to {a} and {b}, and would be blocked: detach them with `leave` first"
@@ -115,9 +115,9 @@ impl CommandHandler for C {
             )),
             Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) => {
                 match (&model.shared.platform.direct_links, [there, back].into_iter().find(|f| !f.state.is_healthy())) {
-                    (Some(why), _) => {
-                        Err(format!("`conflict` must cut a link briefly, but these links are direct, without a relay: {why}"))
-                    }
+                    (Some(why), _) => Err(format!(
+                        "`conflict` must cut a link briefly, but these links are direct, without a relay: {why}"
+                    )),
                     (None, Some(subscription)) => Err(format!(
                         "{} receives nothing from {} now, so no conflict would occur; `resolve {a} {b} keep {a}` fixes an earlier conflict",
                         subscription.to, subscription.from
@@ -128,15 +128,15 @@ impl CommandHandler for C {
         }
     }
 
-    fn warning(&self, _: Model) -> String {
-        let [a, b] = self.sides();
+    fn confirmation_warning(&self, _: Model) -> String {
+        let [a, b] = self.named_groups();
         let keep = if let Self::Resolve { keep, .. } = self { keep } else { a };
         let other = if keep == a { b } else { a };
-        format!("Where rows of {} differ between {a} and {b}, what {other} has is discarded.", self.table())
+        format!("Where rows of {} differ between {a} and {b}, what {other} has is discarded.", self.table_name())
     }
 
-    fn start(&self, model: &mut ModelMut, _: Origin) -> Result<Started, String> {
-        let [a, b] = self.sides();
+    fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
+        let [a, b] = self.named_groups();
         let (there, back) = subscriptions_between(model.view(), a, b)?;
         let nodes = [there.publisher.clone(), there.subscriber.clone()];
         let pair = ReplicationPair { nodes, subscriptions: [back.name(), there.name()] };
@@ -158,18 +158,18 @@ impl CommandHandler for C {
     }
 
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
-        if let Some(copies) = compared_copies(ended.outcome) {
-            model.shared.copies = Some((self.sides().clone(), copies.clone()));
+        if let Some(copies) = diff_result_of(ended.outcome) {
+            model.shared.copies = Some((self.named_groups().clone(), copies.clone()));
             model.shared.compared_at = model.shared.now;
         }
         if let OpOutput::Diffed(DiffResult { other_tables: strange, .. }) = ended.outcome
             && !strange.is_empty()
         {
-            model.shared.sql_results.insert(ended.id, differing_rows(strange, self.sides()));
+            model.shared.sql_results.insert(ended.id, differences_as_sql_result(strange, self.named_groups()));
         }
         if let OpOutput::Rehearsed { conflicts: clashes, contests } = ended.outcome {
-            let [a, b] = self.sides();
-            let mut table = table(clashes, [a, b]);
+            let [a, b] = self.named_groups();
+            let mut table = conflict_outcome_table(clashes, [a, b]);
             let busy = contests.iter().map(|(_, contest)| Some(contest.summary()));
             table.rows.push(std::iter::once(Some("many updates".to_owned())).chain(busy).collect());
             model.shared.sql_results.insert(ended.id, table);
@@ -177,27 +177,27 @@ impl CommandHandler for C {
         Vec::new()
     }
 
-    fn describe(&self, _: Model, ended: &Completed<'_>) -> (Tone, String) {
-        let [a, b] = self.sides();
+    fn describe_completion(&self, _: Model, ended: &Completed<'_>) -> (Tone, String) {
+        let [a, b] = self.named_groups();
         match (self, ended.outcome) {
             (Self::Conflict(clash, _), OpOutput::ConflictMade(clashed)) => {
-                let identical = clashed.stopped == [false; 2] && clashed.copies.word() == "converged";
+                let identical = clashed.stopped == [false; 2] && clashed.copies.convergence_label() == "converged";
                 (if identical { Tone::Warn } else { Tone::Bad }, clashed.describe(*clash, [a, b]))
             }
             (Self::Rehearse(_), OpOutput::Rehearsed { conflicts: clashes, .. }) => {
-                (Tone::Plain, describe_rehearsal(clashes, [a, b]))
+                (Tone::Plain, summarize_conflict_outcomes(clashes, [a, b]))
             }
             (Self::Contend(_), OpOutput::Contended(contest)) => {
-                let healthy = contest.lost == [0; 2] && contest.copies.word() == "converged";
+                let healthy = contest.lost == [0; 2] && contest.copies.convergence_label() == "converged";
                 (if healthy { Tone::Good } else { Tone::Bad }, contest.describe([a, b]))
             }
             (_, OpOutput::Diffed(copies)) => {
-                let tone = match copies.word() {
+                let tone = match copies.convergence_label() {
                     "converged" => Tone::Good,
                     "diverged" => Tone::Bad,
                     _ => Tone::Warn,
                 };
-                (tone, format!("in {}, {}", self.table(), copies.describe([a, b])))
+                (tone, format!("in {}, {}", self.table_name(), copies.describe([a, b])))
             }
             _ => (Tone::Plain, format!("{self}: done")),
         }
@@ -205,8 +205,8 @@ impl CommandHandler for C {
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "no other result compares copies")]
-fn compared_copies(happened: &OpOutput) -> Option<&DiffResult> {
-    match happened {
+fn diff_result_of(output: &OpOutput) -> Option<&DiffResult> {
+    match output {
         OpOutput::ConflictMade(outcome) => Some(&outcome.copies),
         OpOutput::Contended(contest) => Some(&contest.copies),
         OpOutput::Diffed(copies) => Some(copies),
@@ -215,9 +215,12 @@ fn compared_copies(happened: &OpOutput) -> Option<&DiffResult> {
 }
 
 /// Only counts, such as "conflict-policy off: 2 converged, 1 diverged, 2 stopped": the table has every result.
-fn describe_rehearsal(all: &[(ConflictPolicy, ConflictKind, ConflictOutcome)], sides: [&GroupName; 2]) -> String {
+fn summarize_conflict_outcomes(
+    all: &[(ConflictPolicy, ConflictKind, ConflictOutcome)],
+    sides: [&GroupName; 2],
+) -> String {
     let summary = |policy: ConflictPolicy| {
-        let own: Vec<String> = outcomes(all, policy, sides).collect();
+        let own: Vec<String> = outcome_summaries_for_policy(all, policy, sides).collect();
         let count = |what: &str| own.iter().filter(|done| done.starts_with(what)).count();
         let counts = ["converged", "diverged", "stopped"].map(|what| (count(what), what));
         let each: Vec<String> = counts.iter().filter(|(n, _)| *n > 0).map(|(n, what)| format!("{n} {what}")).collect();
@@ -226,7 +229,7 @@ fn describe_rehearsal(all: &[(ConflictPolicy, ConflictKind, ConflictOutcome)], s
     format!("of {} conflicts each, with {}", ConflictKind::ALL.len(), ConflictPolicy::ALL.map(summary).join("; "))
 }
 
-fn outcomes<'a>(
+fn outcome_summaries_for_policy<'a>(
     all: &'a [(ConflictPolicy, ConflictKind, ConflictOutcome)],
     policy: ConflictPolicy,
     sides: [&'a GroupName; 2],
@@ -234,15 +237,19 @@ fn outcomes<'a>(
     all.iter().filter(move |(under, ..)| *under == policy).map(move |(_, clash, done)| done.summary(*clash, sides))
 }
 
-fn differing_rows(differences: &[OtherRowDifference], [a, b]: &[GroupName; 2]) -> SqlResult {
+fn differences_as_sql_result(differences: &[OtherRowDifference], [a, b]: &[GroupName; 2]) -> SqlResult {
     let row = |row: &OtherRowDifference| vec![Some(row.key.clone()), row.sides[0].clone(), row.sides[1].clone()];
     let columns = ["key".to_owned(), format!("on {a} (columns A to Z)"), format!("on {b}")].into();
     SqlResult { columns, rows: differences.iter().map(row).collect(), ..SqlResult::default() }
 }
 
 /// A row for each conflict, a column for each conflict policy.
-fn table(all: &[(ConflictPolicy, ConflictKind, ConflictOutcome)], sides: [&GroupName; 2]) -> SqlResult {
-    let columns: Vec<Vec<String>> = ConflictPolicy::ALL.map(|policy| outcomes(all, policy, sides).collect()).into();
+fn conflict_outcome_table(
+    all: &[(ConflictPolicy, ConflictKind, ConflictOutcome)],
+    sides: [&GroupName; 2],
+) -> SqlResult {
+    let columns: Vec<Vec<String>> =
+        ConflictPolicy::ALL.map(|policy| outcome_summaries_for_policy(all, policy, sides).collect()).into();
     let row = |(n, word): (usize, &&str)| {
         let cells = columns.iter().map(|column| column.get(n).cloned());
         std::iter::once(Some((*word).to_owned())).chain(cells).collect()

@@ -51,19 +51,19 @@ impl fmt::Display for ExactStep {
 }
 
 /// The steps in one text.
-pub fn joined(steps: &[ExactStep], between: &str) -> String {
-    steps.iter().map(ToString::to_string).collect::<Vec<_>>().join(between)
+pub fn join_steps(steps: &[ExactStep], separator: &str) -> String {
+    steps.iter().map(ToString::to_string).collect::<Vec<_>>().join(separator)
 }
 
 /// The socket directory of a node's server, in its container.
 const SOCKET: &str = "/replab/private";
 
 /// The steps for a shell on the engine's machine: SQL and engine calls as commands, everything else as comments.
-pub fn as_commands(steps: &[ExactStep], lab: &str) -> String {
+pub fn format_as_shell_script(steps: &[ExactStep], lab_name: &str) -> String {
     let quoted = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));
     let command = |step: &ExactStep| match step {
         ExactStep::Sql { node, text } => {
-            format!("docker exec -u postgres replab-{lab}-{node} psql -h {SOCKET} -c {}", quoted(text))
+            format!("docker exec -u postgres replab-{lab_name}-{node} psql -h {SOCKET} -c {}", quoted(text))
         }
         ExactStep::Engine(text) => text.clone(),
         // A file step lacks the lines that were there before, and programs run while the server is down.
@@ -92,6 +92,6 @@ mod tests {
 docker pause replab-ab-s1
 # s1: pg_rewind --no-sync
 ";
-        assert_eq!(as_commands(&steps, "ab"), expected);
+        assert_eq!(format_as_shell_script(&steps, "ab"), expected);
     }
 }

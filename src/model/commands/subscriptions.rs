@@ -1,10 +1,10 @@
 //! Subscriptions between groups: create, drop and reconnect them, and skip a change.
 
-use crate::model::commands::Origin;
+use crate::model::commands::CommandOrigin;
 use crate::model::commands::action::Action;
 use crate::model::commands::checks::{require_idle_subscriptions, require_primary, require_stable_topology};
 use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope};
-use crate::model::commands::handler::{Admission, CommandHandler, Completed, Started};
+use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
 use crate::model::commands::syntax::spellings;
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, OpOutput};
@@ -70,7 +70,7 @@ impl C {
 }
 
 impl CommandHandler for C {
-    fn validate(&self, model: Model) -> Admission {
+    fn validate(&self, model: Model) -> ValidationResult {
         require_idle_subscriptions(model)?;
         match self {
             Self::Reconnect => validate_reconnect(model),
@@ -82,12 +82,12 @@ impl CommandHandler for C {
             {
                 Err("no groups share rows here; `replab up --masters 2` opens a lab with two that do".to_owned())
             }
-            Self::Ddl(_) => require_all_receiving(model),
+            Self::Ddl(_) => require_healthy_subscriptions(model),
             Self::ConflictPolicy(_) | Self::DisableOnError(_) => Ok(()),
         }
     }
 
-    fn warning(&self, _: Model) -> String {
+    fn confirmation_warning(&self, _: Model) -> String {
         match self {
             Self::Reconnect | Self::ConflictPolicy(_) | Self::Join { .. } | Self::Ddl(_) | Self::DisableOnError(_) => {
                 String::new()
@@ -101,7 +101,7 @@ impl CommandHandler for C {
         }
     }
 
-    fn start(&self, model: &mut ModelMut, origin: Origin) -> Result<Started, String> {
+    fn start(&self, model: &mut ModelMut, origin: CommandOrigin) -> Result<Started, String> {
         Ok(Started::Work(match self {
             Self::Reconnect => {
                 let node = model.primary.clone().ok_or("there is no primary")?;
@@ -116,7 +116,7 @@ impl CommandHandler for C {
                 text: text.clone(),
                 nodes: subscribed_primaries(model.view()),
                 placed: all_subscriptions(model.view())?,
-                lesson: origin == Origin::Script,
+                lesson: origin == CommandOrigin::Script,
             },
             Self::ConflictPolicy(policy) => {
                 Action::SetConflictPolicy { nodes: subscribed_primaries(model.view()), policy: *policy }
@@ -155,7 +155,7 @@ impl CommandHandler for C {
         Vec::new()
     }
 
-    fn describe(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
+    fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
         match (self, ended.outcome) {
             (Self::Reconnect, OpOutput::Reconnected { new_slots, missed, .. }) => {
                 describe_reconnect(model, new_slots, missed)
@@ -177,9 +177,7 @@ impl CommandHandler for C {
                     format!("{group} has not left completely: {}. `leave {group}` tries again", each.join("; ")),
                 )
             }
-            (Self::Leave(group), _) => {
-                (Tone::Warn, format!("{group} no longer publishes or subscribes"))
-            }
+            (Self::Leave(group), _) => (Tone::Warn, format!("{group} no longer publishes or subscribes")),
             (Self::ConflictPolicy(policy), _) => {
                 (Tone::Good, describe_policy(*policy, subscribed_primaries(model).len()).to_owned())
             }
@@ -201,13 +199,13 @@ impl CommandHandler for C {
 }
 
 impl C {
-    fn validate_join(&self, model: Model) -> Admission {
+    fn validate_join(&self, model: Model) -> ValidationResult {
         // `origin = none` came with PostgreSQL 16: without it two servers would send each other's changes back for ever.
         if let Some(major @ ..16) = model.shared.postgres.split('.').next().and_then(|n| n.parse::<u32>().ok()) {
             return Err(format!("groups of PostgreSQL {major} can't get each other's writes: that needs 16 or newer"));
         }
         for ResolvedSubscription { publisher: from, subscriber: to, .. } in self.subscriptions_to_change(model)? {
-            if model.is_cut(&from, &to) {
+            if model.is_link_cut(&from, &to) {
                 return Err(format!("the link between {from} and {to} is cut: `heal {from} {to}` first"));
             }
         }
@@ -233,7 +231,7 @@ impl C {
                 new
             }
             Self::Leave(group) => {
-                group_exists(model, group)?;
+                require_group(model, group)?;
                 let own = |plan: &&Subscription| [&plan.from, &plan.to].contains(&group);
                 let own: Vec<Subscription> = model.shared.subscriptions.iter().filter(own).cloned().collect();
                 if own.is_empty() {
@@ -261,7 +259,7 @@ fn resolve_subscription(model: Model, plan: Subscription) -> Result<ResolvedSubs
     Ok(ResolvedSubscription { plan, publisher, subscriber })
 }
 
-fn group_exists(model: Model, group: &GroupName) -> Admission {
+fn require_group(model: Model, group: &GroupName) -> ValidationResult {
     let names: Vec<&str> = model.shared.group_names.iter().map(GroupName::as_str).collect();
     match names.as_slice() {
         _ if model.shared.group_names.contains(group) => Ok(()),
@@ -270,7 +268,7 @@ fn group_exists(model: Model, group: &GroupName) -> Admission {
     }
 }
 
-fn validate_reconnect(model: Model) -> Admission {
+fn validate_reconnect(model: Model) -> ValidationResult {
     require_stable_topology(model)?;
     if model.resolved_subscriptions().is_empty() {
         return Err("this primary neither publishes nor subscribes".to_owned());
@@ -278,7 +276,7 @@ fn validate_reconnect(model: Model) -> Admission {
     require_primary(model.primary_node())
 }
 
-fn require_all_receiving(model: Model) -> Admission {
+fn require_healthy_subscriptions(model: Model) -> ValidationResult {
     let is_stopped = |s: &&SubscriptionStatus| !s.state.is_healthy() && s.state != SubscriptionState::Unseen;
     let Some(SubscriptionStatus { from, to, .. }) = model.shared.subscription_status.iter().find(is_stopped) else {
         return Ok(());
@@ -289,7 +287,7 @@ fn require_all_receiving(model: Model) -> Admission {
 }
 
 fn primary_of(model: Model, group: &GroupName) -> Result<NodeName, String> {
-    group_exists(model, group)?;
+    require_group(model, group)?;
     model.shared.primaries.get(group).cloned().ok_or_else(|| format!("{group} has no primary"))
 }
 

@@ -62,9 +62,9 @@ macro_rules! spellings {
             }
         }
     };
-    (read $words:ident $word:literal) => { let $words = $words.after($word)?; };
-    (read $words:ident ($name:ident..)) => { let ($name, $words) = $words.rest()?; };
-    (read $words:ident $name:ident) => { let ($name, $words) = $words.word()?; };
+    (read $words:ident $word:literal) => { let $words = $words.skip_keyword($word)?; };
+    (read $words:ident ($name:ident..)) => { let ($name, $words) = $words.parse_remainder()?; };
+    (read $words:ident $name:ident) => { let ($name, $words) = $words.parse_next_word()?; };
     (value ($name:ident..)) => { $name };
     (value $part:tt) => { $part };
 }
@@ -74,16 +74,16 @@ pub(super) use spellings;
 pub(super) struct ArgCursor<'a>(pub &'a str);
 
 impl ArgCursor<'_> {
-    pub fn word<T: FromStr>(self) -> Option<(T, Self)> {
+    pub fn parse_next_word<T: FromStr>(self) -> Option<(T, Self)> {
         let (word, rest) = self.0.split_once(char::is_whitespace).unwrap_or((self.0, ""));
-        Some((ArgCursor(word).rest()?.0, Self(rest.trim_start())))
+        Some((ArgCursor(word).parse_remainder()?.0, Self(rest.trim_start())))
     }
 
-    pub fn after(self, wanted: &str) -> Option<Self> {
-        self.word::<String>().filter(|(word, _)| word == wanted).map(|(_, rest)| rest)
+    pub fn skip_keyword(self, keyword: &str) -> Option<Self> {
+        self.parse_next_word::<String>().filter(|(word, _)| word == keyword).map(|(_, rest)| rest)
     }
 
-    pub fn rest<T: FromStr>(self) -> Option<(T, Self)> {
+    pub fn parse_remainder<T: FromStr>(self) -> Option<(T, Self)> {
         Some((self.0.parse().ok().filter(|_| !self.0.is_empty())?, Self("")))
     }
 }

@@ -3,12 +3,12 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::basics::terms::CommitLevel;
-use crate::model::basics::text::{plural, size};
+use crate::model::basics::text::{count_with_noun, format_bytes};
 use crate::model::commands::checks::require_nodes;
 use crate::model::commands::facts::CommandFacts;
-use crate::model::commands::handler::{Admission, CommandHandler, Started};
+use crate::model::commands::handler::{CommandHandler, Started, ValidationResult};
 use crate::model::commands::syntax::spellings;
-use crate::model::commands::{Origin, region};
+use crate::model::commands::{CommandOrigin, region};
 use crate::model::lab::messages::Effect;
 use crate::model::primaries::row_changes::WriteMix;
 use crate::model::work::readers::{ReadRoute, ReaderPlan};
@@ -75,20 +75,20 @@ impl C {
         else {
             return CommandFacts::default();
         };
-        CommandFacts::about(&[node])
+        CommandFacts::naming_nodes(&[node])
     }
 }
 
 impl CommandHandler for C {
-    fn validate(&self, model: Model) -> Admission {
+    fn validate(&self, model: Model) -> ValidationResult {
         if let Self::Readers(Some(ReaderPlan { region: Some(region), .. })) = self {
             region::require_region(model, region)?;
         }
         if let Self::Write(_) = self { require_disk_space(model) } else { require_nodes(model, &self.facts().names) }
     }
 
-    fn start(&self, model: &mut ModelMut, _: Origin) -> Result<Started, String> {
-        let (served, plan) = (model.serving().cloned(), &mut model.group.writer.plan);
+    fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
+        let (served, plan) = (model.write_target_name().cloned(), &mut model.group.writer.plan);
         match self {
             Self::Commit(level) => {
                 plan.level = *level;
@@ -116,12 +116,12 @@ impl CommandHandler for C {
     }
 }
 
-fn require_disk_space(model: Model) -> Admission {
+fn require_disk_space(model: Model) -> ValidationResult {
     let Some(free) = model.shared.disk_free.filter(|_| model.shared.disk_low) else { return Ok(()) };
     Err(format!(
         "the disk of the nodes' data has only {} free, and the floor is {}: free some disk space, or restart with a lower `--disk-floor`",
-        size(free),
-        size(model.shared.disk_floor)
+        format_bytes(free),
+        format_bytes(model.shared.disk_floor)
     ))
 }
 
@@ -133,10 +133,10 @@ fn describe_command(model: Model, command: &C) -> String {
     };
     match command {
         C::Commit(level) => format!("{command}: new commits of the writer use synchronous_commit = {level}"),
-        C::Clients(_) | C::Rate(_) => format!("{command}: {}, {rate}", plural(plan.clients.into(), "client")),
+        C::Clients(_) | C::Rate(_) => format!("{command}: {}, {rate}", count_with_noun(plan.clients.into(), "client")),
         C::Pause => "pause: the writer is paused; writes in flight still finish".to_owned(),
-        C::Resume => format!("resume: {}, {rate}", plural(plan.clients.into(), "client")),
-        C::Write(_) if !plan.target.as_ref().and_then(|n| model.node(n)).is_some_and(Node::answers) => {
+        C::Resume => format!("resume: {}, {rate}", count_with_noun(plan.clients.into(), "client")),
+        C::Write(_) if !plan.target.as_ref().and_then(|n| model.node(n)).is_some_and(Node::is_responding) => {
             let target = plan.target.as_ref().map_or("the primary", NodeName::as_str);
             let or_who = if model.writer.follows { " or another primary" } else { "" };
             format!("{command}: {target} does not answer; the writes wait until {target}{or_who} takes them")
@@ -155,7 +155,7 @@ fn describe_command(model: Model, command: &C) -> String {
 }
 
 fn describe_readers(plan: &ReaderPlan) -> String {
-    let clients = plural(plan.clients.into(), "client");
+    let clients = count_with_noun(plan.clients.into(), "client");
     let how = match &plan.route {
         ReadRoute::Primary => "from the primary, wherever it is".to_owned(),
         ReadRoute::Standbys => "from the standbys in turn".to_owned(),

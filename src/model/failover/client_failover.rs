@@ -1,7 +1,7 @@
 //! Client failover: if a group's primary is gone and can't be replaced, its clients write to the nearest group that
 //! exchanges writes with theirs, like a driver with a multi-host connection string. These writes go into that group's ledger.
 
-use crate::model::basics::text::plural;
+use crate::model::basics::text::count_with_noun;
 use crate::model::commands::Rate;
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::{Effect, WriterPlan};
@@ -13,23 +13,23 @@ use crate::model::{GuestClients, Lab, LabStage, Model, ModelMut, Node};
 const FAILOVER_DELAY_MS: u64 = 1_000;
 
 /// Updates where each group's clients write, and reports what has changed.
-pub fn move_clients(lab: &mut Lab) -> Vec<Effect> {
+pub fn update_client_destinations(lab: &mut Lab) -> Vec<Effect> {
     if lab.shared.subscriptions.is_empty() || lab.shared.stage != LabStage::Live || lab.shared.is_resetting() {
         return Vec::new();
     }
-    for number in 0..lab.count() {
-        let host = find_host(lab, lab.nth(number));
+    for number in 0..lab.group_count() {
+        let host = find_fallback_group(lab, lab.group_at(number));
         redirect_clients(&mut lab.nth_mut(number), host);
     }
     let mut has_changed = false;
-    for number in 0..lab.count() {
-        let guests = guest_clients(lab, lab.nth(number));
+    for number in 0..lab.group_count() {
+        let guests = clients_failed_over_to(lab, lab.group_at(number));
         has_changed |= std::mem::replace(&mut lab.groups[number].writer.guests, guests) != guests;
     }
     lab.for_each_group(|group| if has_changed { vec![Effect::Writer(group.writer.plan.clone())] } else { Vec::new() })
 }
 
-fn guest_clients(lab: &Lab, host: Model) -> Option<GuestClients> {
+fn clients_failed_over_to(lab: &Lab, host: Model) -> Option<GuestClients> {
     let guests = lab.iter().filter(|guest| guest.writer.away.is_some() && guest.writer.away == host.group_name);
     let plans = guests.map(|guest| &guest.group.writer.plan).filter(|plan| !plan.paused && plan.clients > 0);
     plans
@@ -48,7 +48,7 @@ fn redirect_clients(group: &mut ModelMut, to: Option<GroupName>) {
     if group.writer.away == to {
         return;
     }
-    let clients = plural(group.writer.plan.clients.into(), "client");
+    let clients = count_with_noun(group.writer.plan.clients.into(), "client");
     let (tone, text) = match &to {
         Some(host) => {
             (Tone::Warn, format!("this group has no running server. The writes of {clients} now go to {host}"))
@@ -63,9 +63,9 @@ fn redirect_clients(group: &mut ModelMut, to: Option<GroupName>) {
 }
 
 /// The group to which the clients of this one go; None if they have a server of their own, or may soon have one.
-fn find_host(lab: &Lab, group: Model) -> Option<GroupName> {
+fn find_fallback_group(lab: &Lab, group: Model) -> Option<GroupName> {
     let node = group.primary_node().filter(|_| group.writer.follows)?;
-    let is_open = |to: &GroupName| lab.group_by_name(to).is_some_and(|host| takes_writes(lab.nth(host)));
+    let is_open = |to: &GroupName| lab.group_index_by_name(to).is_some_and(|host| takes_writes(lab.group_at(host)));
     if takes_writes(group) {
         return None;
     }
@@ -73,13 +73,13 @@ fn find_host(lab: &Lab, group: Model) -> Option<GroupName> {
         return Some(host.clone());
     }
     let gone = node.is_down() && lab.shared.now.ms_since(node.state_since) >= FAILOVER_DELAY_MS;
-    if !gone || group.nodes.iter().any(Node::answers) {
+    if !gone || group.nodes.iter().any(Node::is_responding) {
         return None;
     }
     let (own, all) = (group.group_name.as_ref()?, &lab.shared.subscription_status);
     let sends_back = |host: &GroupName| all.iter().any(|back| back.from == *host && back.to == *own);
     let hosts = all.iter().filter(|out| out.from == *own && sends_back(&out.to) && is_open(&out.to));
-    let nearest = hosts.min_by_key(|out| lab.shared.regions.between_us(&node.name, &out.subscriber))?;
+    let nearest = hosts.min_by_key(|out| lab.shared.regions.node_round_trip_us(&node.name, &out.subscriber))?;
     Some(nearest.to.clone())
 }
 
@@ -89,12 +89,12 @@ fn takes_writes(group: Model) -> bool {
 
 /// Adjusts the writer plans of groups whose clients have failed over, or that host other groups' clients.
 pub fn adapt_writer_plans(lab: &Lab, effects: &mut [Effect]) {
-    for (group, plan) in effects.iter_mut().filter_map(client_limit::writer_plan) {
-        adapt_plan(lab.nth(group), plan);
+    for (group, plan) in effects.iter_mut().filter_map(client_limit::writer_plan_in_effect) {
+        adapt_plan_to_client_failover(lab.group_at(group), plan);
     }
 }
 
-fn adapt_plan(host: Model, plan: &mut WriterPlan) {
+fn adapt_plan_to_client_failover(host: Model, plan: &mut WriterPlan) {
     if host.writer.away.is_some() {
         plan.clients = 0;
     }
@@ -108,5 +108,5 @@ fn adapt_plan(host: Model, plan: &mut WriterPlan) {
             (plan.clients, plan.rate) = (plan.clients + clients, add_rates(plan.rate, rate));
         }
     }
-    plan.clients = client_limit::free_connections(host).map_or(plan.clients, |free| plan.clients.min(free));
+    plan.clients = client_limit::available_connection_count(host).map_or(plan.clients, |free| plan.clients.min(free));
 }

@@ -47,7 +47,7 @@ impl fmt::Display for AutoFailover {
 
 impl AutoFailover {
     /// Time between two probes of a node.
-    pub fn probe_ms(&self) -> u64 {
+    pub fn probe_interval_ms(&self) -> u64 {
         (self.timeout_ms / 10).clamp(20, 100)
     }
 }
@@ -143,7 +143,13 @@ impl Detector {
     }
 
     /// Records the result of a probe. Returns whether the node has no free connection now, but had one at the last probe.
-    pub fn record_probe(&mut self, now: Stamp, node: &NodeName, probe: &Probe, primary: Option<&NodeName>) -> bool {
+    pub fn record_probe_is_newly_full(
+        &mut self,
+        now: Stamp,
+        node: &NodeName,
+        probe: &Probe,
+        primary: Option<&NodeName>,
+    ) -> bool {
         let head = primary.and_then(|p| self.views.get(p)).map_or(Lsn(0), |v| v.wal);
         let view = self.views.entry(node.clone()).or_default();
         match probe {
@@ -164,7 +170,12 @@ impl Detector {
     }
 
     /// Whether the primary is dead, and why. Call it often: a gap between two calls shows that replab itself was stalled.
-    pub fn evaluate(&mut self, now: Stamp, primary: &NodeName, standbys: &[NodeName]) -> Option<FailoverCause> {
+    pub fn detect_primary_failure(
+        &mut self,
+        now: Stamp,
+        primary: &NodeName,
+        standbys: &[NodeName],
+    ) -> Option<FailoverCause> {
         let timeout = self.auto.as_ref()?.timeout_ms;
         let gap = now.ms_since(std::mem::replace(&mut self.evaluated_at, now));
         if gap > STALL_THRESHOLD_MS {
@@ -195,7 +206,7 @@ impl Detector {
     }
 
     /// When a node last answered a probe.
-    pub fn last_good(&self, node: &NodeName) -> Option<Stamp> {
+    pub fn last_answered_at(&self, node: &NodeName) -> Option<Stamp> {
         self.views.get(node)?.good
     }
 
@@ -212,8 +223,8 @@ impl Detector {
         standbys: &[NodeName],
     ) -> Option<(FailoverCause, u64)> {
         let auto = self.auto.as_ref()?;
-        let grace_ms = 3 * auto.probe_ms().max(50);
-        let good = self.last_good(primary)?;
+        let grace_ms = 3 * auto.probe_interval_ms().max(50);
+        let good = self.last_answered_at(primary)?;
         let silent_ms = |since: Option<Stamp>| since.map(|at| now.ms_since(at)).filter(|ms| *ms > grace_ms);
         let left = |(cause, since)| Some((cause, auto.timeout_ms.saturating_sub(silent_ms(since)?)));
         let causes =
@@ -252,9 +263,9 @@ mod tests {
                     b'f' => Probe::Full(String::new()),
                     _ => continue,
                 };
-                detector.record_probe(now, &name(node), &probe, Some(&primary));
+                detector.record_probe_is_newly_full(now, &name(node), &probe, Some(&primary));
             }
-            if let Some(cause) = detector.evaluate(now, &primary, &standbys) {
+            if let Some(cause) = detector.detect_primary_failure(now, &primary, &standbys) {
                 return Some((step as u64 * 50, cause));
             }
         }
@@ -300,12 +311,12 @@ mod tests {
         let mut detector = Detector { auto, ..Detector::default() };
         let p = name("p");
         let good = Probe::Answered { role: Role::Primary, wal: Lsn(1), streams: false };
-        detector.record_probe(Stamp(0), &p, &good, Some(&p));
-        assert_eq!(detector.evaluate(Stamp(0), &p, &[]), None);
+        detector.record_probe_is_newly_full(Stamp(0), &p, &good, Some(&p));
+        assert_eq!(detector.detect_primary_failure(Stamp(0), &p, &[]), None);
         let late = Stamp::default().plus_ms(20_000);
-        assert_eq!(detector.evaluate(late, &p, &[]), None, "20 s without an evaluation");
+        assert_eq!(detector.detect_primary_failure(late, &p, &[]), None, "20 s without an evaluation");
         for step in 1..=60 {
-            let cause = detector.evaluate(late.plus_ms(step * 50), &p, &[]);
+            let cause = detector.detect_primary_failure(late.plus_ms(step * 50), &p, &[]);
             assert_eq!(cause, (step == 60).then_some(FailoverCause::Silent), "{step}");
         }
         assert_eq!(detector.time_to_detection(late.plus_ms(1_000), &p, &[]), Some((FailoverCause::Silent, 2_000)));
@@ -320,14 +331,14 @@ mod tests {
             for (node, wal, role) in
                 [("p", u64::MAX, Role::Primary), ("s1", 1, Role::Standby), ("s2", s2, Role::Standby)]
             {
-                detector.record_probe(
+                detector.record_probe_is_newly_full(
                     now,
                     &name(node),
                     &Probe::Answered { role, wal: Lsn(wal), streams: true },
                     Some(&p),
                 );
             }
-            detector.evaluate(now, &p, &standbys)
+            detector.detect_primary_failure(now, &p, &standbys)
         };
         let at = |ms| Stamp::default().plus_ms(ms);
         for step in 0..=10 {

@@ -21,7 +21,7 @@ pub struct BrokenLinks {
 pub(in crate::model) fn update_downtime(model: &mut ModelMut) {
     let now = model.shared.now;
     let since = |before: Option<Stamp>, holds: bool| holds.then(|| before.unwrap_or(now));
-    let (clients, standbys) = primary_cut_off(model.view());
+    let (clients, standbys) = cut_from_clients_and_standbys(model.view());
     let broken = &mut model.broken_links;
     (broken.clients, broken.standbys) = (since(broken.clients, clients), since(broken.standbys, standbys));
     forget_past_faults(model);
@@ -32,15 +32,16 @@ pub(in crate::model) fn update_downtime(model: &mut ModelMut) {
 }
 
 /// Whether the primary is cut off from its clients, and from all of its standbys.
-fn primary_cut_off(model: Model) -> (bool, bool) {
+fn cut_from_clients_and_standbys(model: Model) -> (bool, bool) {
     // This runs at every message, and mostly no link is broken.
     let Some(primary) = model.primary.as_ref().filter(|_| !model.shared.links.is_healthy()) else {
         return (false, false);
     };
     let here = LinkEnd::from(primary.clone());
-    let broken =
-        |end: &LinkEnd| model.shared.links.both_directions(&here, end).iter().any(|lane| lane.cut || lane.refuse);
-    let standbys = model.witnesses(primary);
+    let broken = |end: &LinkEnd| {
+        model.shared.links.faults_in_both_directions(&here, end).iter().any(|lane| lane.cut || lane.refuse)
+    };
+    let standbys = model.standbys_able_to_stream(primary);
     let all = !standbys.is_empty() && standbys.into_iter().all(|n| broken(&LinkEnd::from(n)));
     (broken(&LinkEnd::Client), all)
 }
@@ -49,8 +50,8 @@ fn primary_cut_off(model: Model) -> (bool, bool) {
 fn forget_past_faults(model: &mut ModelMut) {
     let mut at = std::mem::take(&mut model.fault_at);
     at.retain(|name, _| {
-        let runs = model.node(name).is_none_or(Node::runs);
-        !runs || model.view().active_commands().any(|command| command.facts().victim() == Some(name))
+        let runs = model.node(name).is_none_or(Node::is_running);
+        !runs || model.view().active_commands().any(|command| command.facts().node_taken_down() == Some(name))
     });
     model.fault_at = at;
 }
@@ -61,7 +62,9 @@ pub(in crate::model) fn ends(model: Model, command: &Command, node: &NodeName) -
         let its = model.shared.ops.get(&h.op).and_then(|op| op.command.as_ref());
         its == Some(command) && h.old.as_ref() == Some(node)
     };
-    *command == Command::RESET || command.facts().terminates(node) || model.handover().is_some_and(replaced)
+    *command == Command::RESET
+        || command.facts().may_terminate_node(node)
+        || model.active_handover().is_some_and(replaced)
 }
 
 impl Group {
@@ -74,7 +77,7 @@ impl Group {
         match cause {
             FailoverCause::Refused | FailoverCause::Silent => out_of_service,
             FailoverCause::CutOff => standbys,
-            FailoverCause::Ordered => out_of_service.or(standbys.filter(|_| primary.runs())),
+            FailoverCause::Ordered => out_of_service.or(standbys.filter(|_| primary.is_running())),
         }
     }
 }

@@ -24,7 +24,7 @@ pub struct PollAnswer {
 /// An election: the rule, the standbys, and their answers.
 #[derive(Clone, Debug)]
 pub struct Election<'a> {
-    /// The rule as it worked on the old primary, so without that one's name (`SyncRule::on`); None if the lab doesn't understand it.
+    /// The rule as it worked on the old primary, so without that one's name (`SyncRule::effective_on`); None if the lab doesn't understand it.
     pub rule: Option<&'a SyncRule>,
     /// All standbys of the lab, in the order they are shown.
     pub standbys: &'a [NodeName],
@@ -59,20 +59,20 @@ impl Election<'_> {
         if self.standbys.is_empty() {
             return ElectionResult::NoStandby;
         }
-        let Some(best) = self.best() else {
+        let Some(best) = self.most_advanced_standby() else {
             let missing_standbys = self.standbys.iter().map(ToString::to_string).collect();
-            return ElectionResult::Wait { have: 0, need: self.needed().max(1), missing_standbys };
+            return ElectionResult::Wait { have: 0, need: self.required_answer_count().max(1), missing_standbys };
         };
-        let (have, need) = (self.listed_answers(), self.needed());
+        let (have, need) = (self.count_sync_standby_answers(), self.required_answer_count());
         if have < need && !allow_loss {
-            let missing = self.listed().into_iter().filter(|name| !self.has_answered(name));
+            let missing = self.sync_standby_names().into_iter().filter(|name| !self.has_answered(name));
             return ElectionResult::Wait { have, need, missing_standbys: missing.map(str::to_owned).collect() };
         }
-        ElectionResult::Elected { loss_risk: self.loss_risk(best), node: best.clone() }
+        ElectionResult::Elected { loss_risk: self.data_loss_risk_reason(best), node: best.clone() }
     }
 
     /// Why `chosen` may lack writes under a durability guarantee; None if it surely has them all.
-    pub fn loss_risk(&self, chosen: &NodeName) -> Option<String> {
+    pub fn data_loss_risk_reason(&self, chosen: &NodeName) -> Option<String> {
         let Some(rule) = self.rule else {
             return Some("the lab doesn't understand the current rule".to_owned());
         };
@@ -83,19 +83,19 @@ impl Election<'_> {
         if let Some(ahead) = self.answers.iter().find(|a| Some((a.timeline, a.wal)) > own) {
             return Some(format!("{} is ahead of {chosen}", ahead.node));
         }
-        let (have, need) = (self.listed_answers(), self.needed());
-        (have < need).then(|| too_few_answered(have, need))
+        let (have, need) = (self.count_sync_standby_answers(), self.required_answer_count());
+        (have < need).then(|| describe_missing_quorum(have, need))
     }
 
     /// The most advanced; of equals one that the rule lists, then the first shown.
-    fn best(&self) -> Option<&NodeName> {
+    fn most_advanced_standby(&self) -> Option<&NodeName> {
         let order = |a: &PollAnswer| std::cmp::Reverse(self.standbys.iter().position(|n| *n == a.node));
-        let is_listed = |a: &PollAnswer| self.rule.is_some_and(|rule| rule.lists(a.node.as_str()));
+        let is_listed = |a: &PollAnswer| self.rule.is_some_and(|rule| rule.matches_standby(a.node.as_str()));
         self.answers.iter().max_by_key(|a| (a.timeline, a.wal, is_listed(a), order(a))).map(|a| &a.node)
     }
 
     /// The names that count: those of the rule, or every standby for `*`.
-    fn listed(&self) -> Vec<&str> {
+    fn sync_standby_names(&self) -> Vec<&str> {
         let names = self.rule.map_or(&[][..], SyncRule::names);
         if names.iter().any(|n| n == "*") {
             self.standbys.iter().map(NodeName::as_str).collect()
@@ -104,10 +104,12 @@ impl Election<'_> {
         }
     }
 
-    fn needed(&self) -> usize {
+    fn required_answer_count(&self) -> usize {
         match self.rule {
             // A rule that asks for more standbys than it lists has let no commit return.
-            Some(rule) if rule.is_on() => (self.listed().len() + 1).saturating_sub(rule.needed() as usize),
+            Some(rule) if rule.is_on() => {
+                (self.sync_standby_names().len() + 1).saturating_sub(rule.required_confirmations() as usize)
+            }
             _ => 0,
         }
     }
@@ -116,13 +118,13 @@ impl Election<'_> {
         self.answers.iter().any(|a| a.node.as_str().eq_ignore_ascii_case(name))
     }
 
-    fn listed_answers(&self) -> usize {
-        self.listed().into_iter().filter(|n| self.has_answered(n)).count()
+    fn count_sync_standby_answers(&self) -> usize {
+        self.sync_standby_names().into_iter().filter(|n| self.has_answered(n)).count()
     }
 }
 
 /// "only 1 of the 2 required standbys answered"
-pub fn too_few_answered(have: usize, need: usize) -> String {
+pub fn describe_missing_quorum(have: usize, need: usize) -> String {
     format!("only {have} of the {need} required {} answered", pluralize(need as u64, "standby"))
 }
 
@@ -185,7 +187,7 @@ mod tests {
     #[test]
     fn primary_in_rule_need_not_answer() {
         let rule: SyncRule = "any 1 (p, s1, s2)".parse().unwrap();
-        let (rule, standbys) = (rule.on("p"), [name(1), name(2)]);
+        let (rule, standbys) = (rule.effective_on("p"), [name(1), name(2)]);
         let election =
             |answers: &[PollAnswer]| shown(&Election { rule: Some(&rule), standbys: &standbys, answers }.elect(false));
         assert_eq!(election(&[answer(1, 3), answer(2, 9)]), "s2");

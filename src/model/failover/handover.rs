@@ -137,7 +137,7 @@ impl Handover {
     }
 
     /// The timings as a sentence, once there is a first write and all standbys follow.
-    pub fn summary(&self) -> Option<String> {
+    pub fn timing_summary(&self) -> Option<String> {
         let split = self.phase_times();
         let (old, new) = (self.old.as_ref().map_or("no node", NodeName::as_str), self.new.as_ref()?);
         let parts = [split.detection_ms, split.election_ms, split.promotion_ms];

@@ -5,7 +5,12 @@ use crate::model::lab::journal::{Actor, Tone};
 use crate::model::{Model, ModelMut, Node, NodeName};
 
 /// Remembers and reports standbys that still follow the old primary. `missed`: those that couldn't be repointed or didn't follow in time, and why.
-pub fn note_missed(model: &mut ModelMut, old: &NodeName, new: &NodeName, missed: &[(NodeName, String)]) {
+pub fn record_unrepointed_standbys(
+    model: &mut ModelMut,
+    old: &NodeName,
+    new: &NodeName,
+    missed: &[(NodeName, String)],
+) {
     let behind: Vec<NodeName> = model.standbys_of(old).map(|n| n.name.clone()).filter(|n| n != new).collect();
     for name in behind {
         let why = match (missed.iter().find(|(n, _)| *n == name), model.node(&name)) {
@@ -21,12 +26,12 @@ pub fn note_missed(model: &mut ModelMut, old: &NodeName, new: &NodeName, missed:
 }
 
 /// The commands for late standbys that are back. If a user has given one another upstream meanwhile, that is kept.
-pub fn repoint_returned(model: &mut ModelMut) -> Vec<Command> {
+pub fn repoint_returned_standbys(model: &mut ModelMut) -> Vec<Command> {
     if model.late_standbys.is_empty() {
         return Vec::new();
     }
     let moving = model.view().active_commands().any(moves_primary);
-    let Some(primary) = model.primary_node().filter(|n| n.answers() && !moving).map(|n| n.name.clone()) else {
+    let Some(primary) = model.primary_node().filter(|n| n.is_responding() && !moving).map(|n| n.name.clone()) else {
         return Vec::new();
     };
     let mut commands = Vec::new();
@@ -34,7 +39,7 @@ pub fn repoint_returned(model: &mut ModelMut) -> Vec<Command> {
         let Some(node) = model.node(&name).filter(|n| n.follows(&old) && old != primary) else {
             continue;
         };
-        if !is_back(model.view(), node) {
+        if !has_answered_since_restart(model.view(), node) {
             model.late_standbys.insert(name, old);
         } else if node.is_standby() {
             let text = format!(
@@ -48,12 +53,12 @@ pub fn repoint_returned(model: &mut ModelMut) -> Vec<Command> {
 }
 
 /// Whether it has answered since it restarted: right after its start the last good sample is older. One being started or thawed is left alone.
-fn is_back(model: Model, node: &Node) -> bool {
+fn has_answered_since_restart(model: Model, node: &Node) -> bool {
     let coming = |c: &Command| {
         [Some(ProcessEffect::Starts), Some(ProcessEffect::Thaws)].contains(&c.facts().effect_on(&node.name))
     };
     let busy = model.active_commands().any(coming);
-    node.answers() && !busy && node.sample_started_at().is_some_and(|began| began >= node.state_since)
+    node.is_responding() && !busy && node.sample_started_at().is_some_and(|began| began >= node.state_since)
 }
 
 /// A command that only starts a node leaves the primary where it is.

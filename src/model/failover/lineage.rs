@@ -51,11 +51,11 @@ pub struct HistoryPair {
 impl HistoryPair {
     /// Where they diverge, if the servers report these timelines; an error if that
     /// isn't known, or if equal numbers hide it from streaming and `pg_rewind`.
-    pub fn divergence(&self, node: u32, source: u32) -> Result<Divergence, String> {
-        let pair = Self { node: self.history_up_to(node).to_vec(), ..self.clone() };
-        check_end(&pair.node, node)?;
-        check_end(&pair.source, source)?;
-        if let Some(why) = pair.id_collision() {
+    pub fn divergence(&self, node_timeline: u32, source_timeline: u32) -> Result<Divergence, String> {
+        let pair = Self { node: self.history_up_to(node_timeline).to_vec(), ..self.clone() };
+        require_history_ends_at(&pair.node, node_timeline)?;
+        require_history_ends_at(&pair.source, source_timeline)?;
+        if let Some(why) = pair.describe_timeline_id_clash() {
             return Err(why);
         }
         let common = pair.common_prefix_len();
@@ -74,7 +74,7 @@ impl HistoryPair {
     }
 
     /// Why PostgreSQL would take one for the other, if so: it compares numbers alone, and a timeline of the node's own has one of the source's.
-    pub fn id_collision(&self) -> Option<String> {
+    pub fn describe_timeline_id_clash(&self) -> Option<String> {
         let own = self.node.iter().skip(self.common_prefix_len());
         let twin = |history_entry: &HistoryEntry| self.source.iter().find(|s| s.id == history_entry.id);
         let (own, other) = own.rev().find_map(|history_entry| Some((history_entry, twin(history_entry)?)))?;
@@ -98,8 +98,8 @@ impl HistoryPair {
     }
 }
 
-fn check_end(line: &[HistoryEntry], timeline: u32) -> Result<(), String> {
-    match line.last() {
+fn require_history_ends_at(history: &[HistoryEntry], timeline: u32) -> Result<(), String> {
+    match history.last() {
         Some(history_entry) if history_entry.id == timeline => Ok(()),
         _ => Err(format!("the lab did not see which node created timeline {timeline}, so histories can't be compared")),
     }
@@ -108,7 +108,7 @@ fn check_end(line: &[HistoryEntry], timeline: u32) -> Result<(), String> {
 impl Group {
     /// The history of a node's data, from the first timeline on; empty if the lab doesn't know it.
     pub fn history_of(&self, node: &Node) -> Vec<HistoryEntry> {
-        let line = node.history.map(|at| self.ancestry(at)).unwrap_or_default();
+        let line = node.history.map(|at| self.timeline_ancestry(at)).unwrap_or_default();
         let history_entry = |no: usize| {
             let timeline = self.timelines.get(no)?;
             Some(HistoryEntry { index: no, id: timeline.id, by: timeline.node.clone(), fork: timeline.fork })
@@ -117,33 +117,33 @@ impl Group {
     }
 
     /// The timelines that led to this one, and itself.
-    fn ancestry(&self, at: usize) -> Vec<usize> {
+    fn timeline_ancestry(&self, timeline_index: usize) -> Vec<usize> {
         let before = |at: &usize| self.timelines.get(*at).and_then(|t| t.parent_index).filter(|off| off < at);
-        let mut line: Vec<usize> = successors(Some(at), before).collect();
+        let mut line: Vec<usize> = successors(Some(timeline_index), before).collect();
         line.reverse();
         line
     }
 
     /// The histories of a node and of the source that it is to follow.
-    pub fn pair(&self, node: &NodeName, source: &NodeName) -> HistoryPair {
+    pub fn history_pair(&self, node: &NodeName, source: &NodeName) -> HistoryPair {
         let line = |name: &NodeName| self.node(name).map(|n| self.history_of(n)).unwrap_or_default();
-        let led = self.node(node).and_then(|n| self.followed_history(n)).unwrap_or_default();
+        let led = self.node(node).and_then(|n| self.history_followed_from_upstream(n)).unwrap_or_default();
         HistoryPair { node: line(node), source: line(source), via_upstream: led }
     }
 
     /// How far a node may have followed its upstream, its own history first: up to a number that several timelines have, as it may be any of them.
-    fn followed_history(&self, node: &Node) -> Option<Vec<HistoryEntry>> {
+    fn history_followed_from_upstream(&self, node: &Node) -> Option<Vec<HistoryEntry>> {
         let (own, theirs) = (self.history_of(node), self.history_of(self.upstream_of(node)?));
         let more = theirs.strip_prefix(&own[..]).filter(|_| !own.is_empty())?;
         Some(
             own.iter()
-                .chain(more.iter().take_while(|history_entry| !self.is_number_shared(history_entry.id)))
+                .chain(more.iter().take_while(|history_entry| !self.is_timeline_id_ambiguous(history_entry.id)))
                 .cloned()
                 .collect(),
         )
     }
 
-    fn is_number_shared(&self, timeline: u32) -> bool {
+    fn is_timeline_id_ambiguous(&self, timeline: u32) -> bool {
         self.timelines.iter().filter(|t| t.id == timeline).count() > 1
     }
 
@@ -151,28 +151,28 @@ impl Group {
     /// unknown. A node that only has more of a timeline than `from` had when leaving it doesn't count: no number hides that.
     pub fn has_diverged_from(&self, node: &Node, from: &Node) -> bool {
         let (Some(own), Some(theirs)) = (node.history, from.history) else { return false };
-        let (own, theirs) = (self.ancestry(own), self.ancestry(theirs));
+        let (own, theirs) = (self.timeline_ancestry(own), self.timeline_ancestry(theirs));
         // A standby's history may be newer than what is known of its upstream; a primary's own is known.
         let ahead = own.starts_with(&theirs) && !from.is_primary();
         !theirs.starts_with(&own) && !ahead
     }
 
     /// Whether WAL positions of two nodes can be compared: one history is the other's, or leads to it. True if unknown.
-    pub fn comparable(&self, a: &Node, b: &Node) -> bool {
+    pub fn are_lsns_comparable(&self, a: &Node, b: &Node) -> bool {
         let (Some(a), Some(b)) = (a.history, b.history) else { return true };
-        let (a, b) = (self.ancestry(a), self.ancestry(b));
+        let (a, b) = (self.timeline_ancestry(a), self.timeline_ancestry(b));
         a.starts_with(&b) || b.starts_with(&a)
     }
 
     /// Whether a node's history has diverged from that of the lab's primary.
-    pub fn has_diverged(&self, node: &Node) -> bool {
+    pub fn has_diverged_from_primary(&self, node: &Node) -> bool {
         self.primary_node().is_some_and(|primary| primary.name != node.name && self.has_diverged_from(node, primary))
     }
 
     /// The node that created this node's timeline, if another timeline has the same number.
-    pub fn timeline_creator(&self, node: &Node) -> Option<&NodeName> {
+    pub fn ambiguous_timeline_creator(&self, node: &Node) -> Option<&NodeName> {
         let own = self.timelines.get(node.history?)?;
-        self.is_number_shared(own.id).then_some(&own.node)
+        self.is_timeline_id_ambiguous(own.id).then_some(&own.node)
     }
 
     /// A standby was seen on a timeline: it has followed its upstreams there, if one of them is on it or came by
@@ -192,7 +192,7 @@ impl Group {
         }
         // The limit ends a circle of upstreams.
         let mut upstreams = successors(self.upstream_of(node), |up| self.upstream_of(up)).take(self.nodes.len());
-        if let Some(found) = upstreams.find_map(|up| self.timeline_between(own, timeline, up.history?)) {
+        if let Some(found) = upstreams.find_map(|up| self.find_timeline_index_between(own, timeline, up.history?)) {
             self.set_history(name, Some(found));
         }
     }
@@ -211,9 +211,14 @@ impl Group {
     }
 
     /// The timeline of this number between `own` and `of`.
-    fn timeline_between(&self, own: usize, timeline: u32, of: usize) -> Option<usize> {
-        let line = self.ancestry(of);
-        let after = line.iter().position(|at| *at == own)?;
+    fn find_timeline_index_between(
+        &self,
+        ancestor_index: usize,
+        timeline: u32,
+        descendant_index: usize,
+    ) -> Option<usize> {
+        let line = self.timeline_ancestry(descendant_index);
+        let after = line.iter().position(|at| *at == ancestor_index)?;
         line[after..].iter().copied().find(|at| self.timelines[*at].id == timeline)
     }
 }

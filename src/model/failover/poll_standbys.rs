@@ -3,9 +3,9 @@
 
 use crate::model::basics::text::{joined, singular_or_plural};
 use crate::model::commands::action::Action;
-use crate::model::commands::{Command, HandoverCommand, Origin, PowerAction};
+use crate::model::commands::{Command, CommandOrigin, HandoverCommand, PowerAction};
 use crate::model::failover::detector::{AutoFailover, FailoverCause, Probe};
-use crate::model::failover::election::{Election, ElectionResult, PollAnswer, too_few_answered};
+use crate::model::failover::election::{Election, ElectionResult, PollAnswer, describe_missing_quorum};
 use crate::model::failover::handover::{Handover, HandoverKind, PollPurpose};
 use crate::model::failover::promotion::prepare_writer;
 use crate::model::lab::journal::{Actor, Tone};
@@ -22,36 +22,36 @@ const STARTUP_GRACE_MS: u64 = 10_000;
 const RETRY_DELAY_MS: u64 = 5_000;
 
 /// Applies `auto-failover`: starts or stops the probes.
-pub fn set_detector(model: &mut ModelMut, auto: Option<AutoFailover>) -> Effect {
+pub fn set_auto_failover(model: &mut ModelMut, auto: Option<AutoFailover>) -> Effect {
     // What was seen before stays valid if only the settings change.
     if model.detector.auto.is_none() {
         model.group.detector.reset(model.shared.now);
     }
     model.detector.auto.clone_from(&auto);
-    Effect::Probe(auto.map(|a| a.probe_ms()))
+    Effect::Probe(auto.map(|a| a.probe_interval_ms()))
 }
 
 /// Records a probe, and starts a failover if the primary is gone.
 pub fn on_probe(model: &mut ModelMut, node: &NodeName, probe: &Probe) -> Vec<Effect> {
-    if model.group.detector.record_probe(model.shared.now, node, probe, model.group.primary.as_ref()) {
+    if model.group.detector.record_probe_is_newly_full(model.shared.now, node, probe, model.group.primary.as_ref()) {
         let text = format!(
             "{node} is full (too many clients). It counts as alive; the failure detector keeps trying to connect"
         );
         model.log(Actor::Lab, Tone::Warn, text);
     }
-    watch_primary(model)
+    fail_over_if_primary_dead(model)
 }
 
 /// Asks the detector, and begins a failover when the primary is gone.
-pub fn watch_primary(model: &mut ModelMut) -> Vec<Effect> {
+pub fn fail_over_if_primary_dead(model: &mut ModelMut) -> Vec<Effect> {
     let Some(primary) = model.primary.clone().filter(|_| model.detector.auto.is_some()) else { return Vec::new() };
     let now = model.shared.now;
     let busy = model.view().primary_may_change();
     if busy || model.view().active_commands().any(|c| c.facts().repoints || c.facts().cuts_links) {
         model.detector.reset_lag_timers(now);
     }
-    let witnesses = model.witnesses(&primary);
-    let Some(cause) = model.detector.evaluate(now, &primary, &witnesses) else { return Vec::new() };
+    let witnesses = model.standbys_able_to_stream(&primary);
+    let Some(cause) = model.detector.detect_primary_failure(now, &primary, &witnesses) else { return Vec::new() };
     let failed =
         |h: &Handover| h.failed.is_some() && !h.cancelled && h.kind != HandoverKind::Failover(FailoverCause::Ordered);
     let too_soon = |h: &Handover| failed(h) && now.ms_since(h.detected_or_started_at()) < RETRY_DELAY_MS;
@@ -61,13 +61,13 @@ pub fn watch_primary(model: &mut ModelMut) -> Vec<Effect> {
     let allow_loss = model.detector.auto.as_ref().is_some_and(|a| a.allow_loss);
     let then = if cause == FailoverCause::CutOff { "a failover begins" } else { "it is taken for dead" };
     model.log(Actor::Lab, Tone::Bad, format!("{primary} {}: {then}", cause.description()));
-    let id = model.register_op(Some(HandoverCommand::Failover { allow_loss }.into()), Origin::Lab);
-    start_failover(model, id, cause, model.detector.last_good(&primary));
+    let id = model.register_op(Some(HandoverCommand::Failover { allow_loss }.into()), CommandOrigin::Lab);
+    start_failover(model, id, cause, model.detector.last_answered_at(&primary));
     vec![Effect::Run(id, poll_action(model.view(), 0))]
 }
 
 /// A user's `failover` or `switchover` begins.
-pub fn start_requested(model: &mut ModelMut, id: OpId, kind: HandoverKind) {
+pub fn start_requested_handover(model: &mut ModelMut, id: OpId, kind: HandoverKind) {
     if let HandoverKind::Failover(cause) = kind {
         return start_failover(model, id, cause, model.primary_node().and_then(|n| n.seen));
     }
@@ -85,7 +85,7 @@ fn start_failover(model: &mut ModelMut, id: OpId, cause: FailoverCause, last_hea
         started_at: fault.or(last_healthy).unwrap_or(now),
         exact: fault.is_some(),
         detected: Some(now),
-        purpose: purpose(model.view(), 0),
+        purpose: next_poll_purpose(model.view(), 0),
         ..Handover::default()
     };
     model.handovers.push(failover);
@@ -93,20 +93,24 @@ fn start_failover(model: &mut ModelMut, id: OpId, cause: FailoverCause, last_hea
 
 /// The action that polls the standbys. A primary that has ended is fenced before the first poll, if wanted, so that it
 /// stays down. One that may still run isn't fenced for an election that may come to nothing (see `fence_and_poll`).
-pub fn poll_action(model: Model, after_ms: u64) -> Action {
-    let fence = after_ms == 0 && wants_fencing(model) && has_ended(model, after_ms);
-    let counts = purpose(model, after_ms) == PollPurpose::Quorum;
+pub fn poll_action(model: Model, delay_ms: u64) -> Action {
+    let fence = delay_ms == 0 && wants_fencing(model) && will_primary_have_stopped(model, delay_ms);
+    let counts = next_poll_purpose(model, delay_ms) == PollPurpose::Quorum;
     Action::PollStandbys {
-        standbys: candidates(model),
+        standbys: election_candidates(model),
         fence: model.primary.clone().filter(|_| fence),
-        after_ms,
+        after_ms: delay_ms,
         counts,
     }
 }
 
 /// What a poll that begins now is for.
-fn purpose(model: Model, after_ms: u64) -> PollPurpose {
-    if wants_fencing(model) && !has_ended(model, after_ms) { PollPurpose::Quorum } else { PollPurpose::Elect }
+fn next_poll_purpose(model: Model, delay_ms: u64) -> PollPurpose {
+    if wants_fencing(model) && !will_primary_have_stopped(model, delay_ms) {
+        PollPurpose::Quorum
+    } else {
+        PollPurpose::Elect
+    }
 }
 
 fn wants_fencing(model: Model) -> bool {
@@ -115,14 +119,14 @@ fn wants_fencing(model: Model) -> bool {
 
 /// Whether the primary can write nothing more once a poll that begins now is answered. One that
 /// is just being killed by a command may be fenced with the first poll, which takes nothing away.
-fn has_ended(model: Model, after_ms: u64) -> bool {
-    let killed = |p: &Node| model.active_commands().any(|c| *c == PowerAction::Kill.of(p.name.clone()));
-    let ended = |p: &Node| p.is_down() || (after_ms == 0 && killed(p));
+fn will_primary_have_stopped(model: Model, delay_ms: u64) -> bool {
+    let killed = |p: &Node| model.active_commands().any(|c| *c == PowerAction::Kill.command_for(p.name.clone()));
+    let ended = |p: &Node| p.is_down() || (delay_ms == 0 && killed(p));
     model.primary_node().is_some_and(ended)
 }
 
 fn poll_again(model: &mut ModelMut, id: OpId) -> Vec<Effect> {
-    let purpose = purpose(model.view(), POLL_INTERVAL_MS);
+    let purpose = next_poll_purpose(model.view(), POLL_INTERVAL_MS);
     if let Some(h) = model.handover_mut(id) {
         h.purpose = purpose;
     }
@@ -136,37 +140,37 @@ fn fence_and_poll(model: &mut ModelMut, id: OpId) -> Vec<Effect> {
         h.purpose = PollPurpose::FenceAndElect;
         h.waits_for.clear();
     }
-    let (standbys, fence) = (candidates(model.view()), model.primary.clone());
+    let (standbys, fence) = (election_candidates(model.view()), model.primary.clone());
     vec![Effect::Run(id, Action::PollStandbys { standbys, fence, after_ms: 0, counts: false })]
 }
 
 /// Whether the primary was started or thawed while the election waited.
-fn is_revived(model: Model, waiting: &Handover) -> bool {
-    model.primary_node().is_some_and(|p| p.runs() && p.state_since > waiting.detected_or_started_at())
+fn was_primary_revived(model: Model, waiting: &Handover) -> bool {
+    model.primary_node().is_some_and(|p| p.is_running() && p.state_since > waiting.detected_or_started_at())
 }
 
 /// Whether the primary was revived while the election waited, and may still be coming up: then it isn't fenced, and no other node promoted.
-fn may_be_starting(model: Model) -> bool {
+fn may_old_primary_be_starting(model: Model) -> bool {
     // `Model::waiting_election` misses the election while the result of its operation is being processed.
     let waiting = model.handovers.last().filter(|h| !h.waits_for.is_empty());
     let in_time = |p: &Node| model.shared.now.ms_since(p.state_since) < STARTUP_GRACE_MS;
-    waiting.is_some_and(|h| is_revived(model, h)) && model.primary_node().is_some_and(in_time)
+    waiting.is_some_and(|h| was_primary_revived(model, h)) && model.primary_node().is_some_and(in_time)
 }
 
 /// Whether the old primary answers as a primary again, and the reason for the failover is over.
-fn is_back(model: Model, waiting: &Handover) -> bool {
+fn is_old_primary_back(model: Model, waiting: &Handover) -> bool {
     let Some(primary) = model.primary_node().filter(|p| p.accepts_writes()) else { return false };
     let over = if waiting.kind == HandoverKind::Failover(FailoverCause::CutOff) {
         model.standbys_of(&primary.name).any(|n| model.detector.is_caught_up(&n.name))
     } else {
-        model.detector.last_good(&primary.name) > Some(waiting.detected_or_started_at())
+        model.detector.last_answered_at(&primary.name) > Some(waiting.detected_or_started_at())
     };
-    over || is_revived(model, waiting)
+    over || was_primary_revived(model, waiting)
 }
 
 /// Cancels an election that is no longer needed, and returns why.
-pub fn cancel_if_obsolete(model: &mut ModelMut, id: OpId) -> Option<String> {
-    let why = format!("{}: no failover", obsolete_reason(model.view(), id)?);
+pub fn cancel_obsolete_election(model: &mut ModelMut, id: OpId) -> Option<String> {
+    let why = format!("{}: no failover", obsolete_election_reason(model.view(), id)?);
     // What the detector has seen led to this failover, and must not lead to the next.
     model.group.detector.reset(model.shared.now);
     model.handover_mut(id)?.cancelled = true;
@@ -175,19 +179,24 @@ pub fn cancel_if_obsolete(model: &mut ModelMut, id: OpId) -> Option<String> {
 }
 
 /// Why an election is no longer needed: another node has become the primary, or the old one is back.
-fn obsolete_reason(model: Model, id: OpId) -> Option<String> {
+fn obsolete_election_reason(model: Model, id: OpId) -> Option<String> {
     let election = model.handovers.last().filter(|h| h.op == id)?;
     let primary = model.primary.as_ref()?;
     if election.old.as_ref() != Some(primary) {
         return Some(format!("{primary} has become the primary meanwhile"));
     }
-    (!election.waits_for.is_empty() && is_back(model, election)).then(|| format!("{primary} is back"))
+    (!election.waits_for.is_empty() && is_old_primary_back(model, election)).then(|| format!("{primary} is back"))
 }
 
 /// The standbys of this cluster whose history hasn't diverged from the primary's.
-fn candidates(model: Model) -> Vec<NodeName> {
+fn election_candidates(model: Model) -> Vec<NodeName> {
     let ours = |n: &Node| n.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier;
-    model.nodes.iter().filter(|n| n.is_standby() && !model.has_diverged(n) && ours(n)).map(|n| n.name.clone()).collect()
+    model
+        .nodes
+        .iter()
+        .filter(|n| n.is_standby() && !model.has_diverged_from_primary(n) && ours(n))
+        .map(|n| n.name.clone())
+        .collect()
 }
 
 /// The standbys have answered: one is elected, the old primary is fenced first, or more answers are needed. An error ends the operation.
@@ -198,48 +207,51 @@ pub fn on_poll_result(
     answers: &[PollAnswer],
     steps: Vec<ExactStep>,
 ) -> Result<Vec<Effect>, String> {
-    let is_automatic = op.origin == Origin::Lab;
+    let is_automatic = op.origin == CommandOrigin::Lab;
     let asked = model.handover_mut(id).map(|h| h.purpose).unwrap_or_default();
     // Precedes the reason why the election fails or waits.
     let mut cost = String::new();
     if let Some(old) = model.primary.clone().filter(|_| asked == PollPurpose::FenceAndElect) {
         // The old primary was killed before this poll. The engine may be slow to say so, or never do.
-        model.set_state(&old, NodeState::Exited(Some(137)));
+        model.set_node_state(&old, NodeState::Exited(Some(137)));
         cost = format!("{old} is fenced, and ");
     }
     if is_automatic && model.detector.auto.is_none() {
         return Err(format!("{cost}automatic failover was switched off"));
     }
     // `failover allow-loss` may have come while the election waited: for this election, or as a setting of the detector.
-    let allow_loss = op.command == Some(failover_allow_loss())
+    let allow_loss = op.command == Some(lossy_failover_command())
         || (is_automatic && model.detector.auto.as_ref().is_some_and(|a| a.allow_loss));
     // Manual promotion is allowed while an election waits: then no second node is promoted.
-    if model.view().is_promoting() || may_be_starting(model.view()) {
+    if model.view().is_promoting() || may_old_primary_be_starting(model.view()) {
         return Ok(poll_again(model, id));
     }
     for answer in answers {
         model.seen_on(&answer.node, answer.timeline);
     }
-    let (rule, standbys) = (model.election_rule(), candidates(model.view()));
+    let (rule, standbys) = (model.sync_rule_without_primary(), election_candidates(model.view()));
     let election = Election { rule: rule.as_ref(), standbys: &standbys, answers };
     match election.elect(allow_loss) {
         ElectionResult::NoStandby => Err(format!("{cost}there is no standby left")),
         ElectionResult::Wait { have, need, missing_standbys: whom } if is_automatic => {
             let hint = if answers.is_empty() { "" } else { " (`failover allow-loss` continues without them)" };
-            report_wait(model, id, &format!("{cost}{}", too_few_answered(have, need)), whom, hint);
+            report_election_wait(model, id, &format!("{cost}{}", describe_missing_quorum(have, need)), whom, hint);
             Ok(poll_again(model, id))
         }
         ElectionResult::Wait { have, need, missing_standbys: whom } => {
-            let (so_far, are) = (too_few_answered(have, need), singular_or_plural(whom.len() as u64, "is", "are"));
+            let (so_far, are) =
+                (describe_missing_quorum(have, need), singular_or_plural(whom.len() as u64, "is", "are"));
             Err(format!(
                 "{cost}{so_far}. {} {are} missing. `failover allow-loss` continues without them",
                 whom.join(" and ")
             ))
         }
-        ElectionResult::Elected { node, .. } if let Some(why) = model.stopped_by(&node) => Err(format!(
-            "{cost}{node} has the most WAL, but PostgreSQL can't promote it: it has stopped replaying ({why}). `raise {node}`, \
+        ElectionResult::Elected { node, .. } if let Some(why) = model.describe_pausing_shortfall(&node) => {
+            Err(format!(
+                "{cost}{node} has the most WAL, but PostgreSQL can't promote it: it has stopped replaying ({why}). `raise {node}`, \
              then `failover`"
-        )),
+            ))
+        }
         ElectionResult::Elected { .. } if asked == PollPurpose::Quorum && wants_fencing(model.view()) => {
             Ok(fence_and_poll(model, id))
         }
@@ -251,53 +263,55 @@ pub fn on_poll_result(
                 describe_election(model.view(), answers, &node, loss_risk.as_deref()),
                 steps,
             );
-            Ok(take_over(model, id, node, loss_risk))
+            Ok(promote_elected_standby(model, id, node, loss_risk))
         }
     }
 }
 
 /// Records the result of the election, and has the elected standby promoted.
-fn take_over(model: &mut ModelMut, id: OpId, node: NodeName, loss_risk: Option<String>) -> Vec<Effect> {
+fn promote_elected_standby(model: &mut ModelMut, id: OpId, node: NodeName, loss_risk: Option<String>) -> Vec<Effect> {
     if let Some(h) = model.group.handover_mut(id) {
         (h.elected, h.new, h.loss_risk) = (Some(model.shared.now), Some(node.clone()), loss_risk);
         h.waits_for.clear();
     }
     let mut effects = prepare_writer(model.view(), &node);
-    let others = |n: &&Node| n.name != node && n.runs() && !model.has_diverged(n);
+    let others = |n: &&Node| n.name != node && n.is_running() && !model.has_diverged_from_primary(n);
     let standbys = model.primary.iter().flat_map(|p| model.standbys_of(p)).filter(others).map(|n| n.name.clone());
-    let action = Action::Failover { standbys: standbys.collect(), rule: rule_for_next(model.view(), &node), node };
+    let action =
+        Action::Failover { standbys: standbys.collect(), rule: sync_rule_for_next_primary(model.view(), &node), node };
     effects.push(Effect::Run(id, action));
     effects
 }
 
 /// The rule for the next primary: without its own name. None if it has that already, or if the rule isn't known.
-fn rule_for_next(model: Model, node: &NodeName) -> Option<SyncRule> {
-    let rule = model.rule()?.without(node.as_str());
-    (model.node(node).and_then(Node::rule_text) != Some(&rule.setting())).then_some(rule)
+fn sync_rule_for_next_primary(model: Model, node: &NodeName) -> Option<SyncRule> {
+    let rule = model.primary_sync_rule()?.without(node.as_str());
+    (model.node(node).and_then(Node::sync_rule_text) != Some(&rule.to_setting_value())).then_some(rule)
 }
 
 /// The action that carries out a switchover.
-pub fn switchover(model: Model, old: NodeName, node: NodeName) -> Action {
+pub fn switchover_action(model: Model, old: NodeName, node: NodeName) -> Action {
     let standbys = model.standbys_of(&old).map(|n| n.name.clone()).filter(|n| *n != node).collect();
-    let rule = rule_for_next(model, &node);
+    let rule = sync_rule_for_next_primary(model, &node);
     Action::Switchover { old, node, rule, standbys }
 }
 
 /// `failover allow-loss` while an election waits: from the next poll on, any answer is enough.
-pub fn allow_loss_in_election(model: &mut ModelMut, origin: Origin) -> Option<OpId> {
+pub fn allow_loss_in_election(model: &mut ModelMut, origin: CommandOrigin) -> Option<OpId> {
     let id = model.view().waiting_election()?.op;
-    let (op, command) = (model.shared.ops.get_mut(&id)?, failover_allow_loss());
+    let (op, command) = (model.shared.ops.get_mut(&id)?, lossy_failover_command());
     op.command = Some(command.clone());
     model.log(origin.into(), Tone::Plain, format!("{command}: the election continues with the standbys that answer"));
     Some(id)
 }
 
-fn report_wait(model: &mut ModelMut, id: OpId, so_far: &str, whom: Vec<String>, hint: &str) {
+fn report_election_wait(model: &mut ModelMut, id: OpId, progress_text: &str, whom: Vec<String>, hint: &str) {
     let waited_for = model.handover_mut(id).map(|h| std::mem::replace(&mut h.waits_for, whom.clone()));
     if waited_for.as_ref() != Some(&whom) {
         let whom = whom.join(", ");
-        let text =
-            format!("the election waits for {whom}: {so_far}; without them acknowledged writes could be lost{hint}");
+        let text = format!(
+            "the election waits for {whom}: {progress_text}; without them acknowledged writes could be lost{hint}"
+        );
         model.log(Actor::Lab, Tone::Warn, text);
     }
 }
@@ -314,6 +328,6 @@ fn describe_election(model: Model, answers: &[PollAnswer], node: &NodeName, loss
     text
 }
 
-fn failover_allow_loss() -> Command {
+fn lossy_failover_command() -> Command {
     HandoverCommand::Failover { allow_loss: true }.into()
 }

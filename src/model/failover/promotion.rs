@@ -24,7 +24,7 @@ pub(in crate::model) fn prepare_writer(model: Model, next: &NodeName) -> Vec<Eff
 }
 
 /// Records how far a handover has come, and starts what follows.
-pub fn reached(model: &mut ModelMut, id: OpId, reached: Milestone) -> Vec<Effect> {
+pub fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Milestone) -> Vec<Effect> {
     let Some(h) = model.group.handover_mut(id) else { return Vec::new() };
     match reached {
         Milestone::Stopped => h.detected = Some(model.shared.now),
@@ -49,10 +49,10 @@ pub fn reached(model: &mut ModelMut, id: OpId, reached: Milestone) -> Vec<Effect
 /// Updates the durability guarantees when another node becomes the primary. A loss risk (why it may lack guaranteed writes)
 /// voids all guarantees, including those no sample had confirmed yet. A recent rule change voids the earlier ones.
 fn carry_over_guarantees(model: &mut ModelMut, loss_risk: Option<String>) {
-    if !model.rule_coverage.primary_changed() && loss_risk.is_none() {
+    if !model.rule_coverage.take_election_coverage() && loss_risk.is_none() {
         model.ledger.void_guarantees(RULE_CHANGED);
     }
-    model.ledger.primary_moved();
+    model.ledger.record_primary_change();
     if let Some(why) = loss_risk {
         model.ledger.void_guarantees(&why);
         model.unsafe_election.get_or_insert(why);
@@ -63,7 +63,7 @@ fn carry_over_guarantees(model: &mut ModelMut, loss_risk: Option<String>) {
 pub fn become_primary(model: &mut ModelMut, name: &NodeName, loss_risk: Option<String>) -> Vec<Effect> {
     model.sampled_rule = None;
     carry_over_guarantees(model, loss_risk);
-    let served = model.serving().cloned();
+    let served = model.write_target_name().cloned();
     model.primary = Some(name.clone());
     if let Some(node) = model.node_mut(name) {
         node.upstream = None;
@@ -90,7 +90,13 @@ pub fn become_primary(model: &mut ModelMut, name: &NodeName, loss_risk: Option<S
 
 /// A node began a timeline while it was on the one before, whether a sample had shown it there or not. Two standbys promoted
 /// off one timeline use the same number, and one node may begin several of one number, if it was brought back in between.
-pub fn start_timeline(model: &mut ModelMut, name: &NodeName, timeline: u32, before: Option<u32>, fork: Option<Lsn>) {
+pub fn start_timeline(
+    model: &mut ModelMut,
+    name: &NodeName,
+    timeline: u32,
+    parent_timeline: Option<u32>,
+    fork: Option<Lsn>,
+) {
     let history = |model: Model| model.node(name).and_then(|n| n.history);
     let known = history(model.view()).and_then(|at| model.timelines.get_mut(at));
     if let Some(known) = known.filter(|t| t.id == timeline && t.node == *name) {
@@ -104,23 +110,29 @@ pub fn start_timeline(model: &mut ModelMut, name: &NodeName, timeline: u32, befo
     let (at, off) = (model.shared.now, history(model.view()));
     let forked_off = off.and_then(|at| model.timelines.get(at)).map(|t| t.id);
     let older = || model.timelines.iter().map(|t| t.id).filter(|id| *id < timeline).max();
-    let parent = forked_off.or(before).filter(|id| *id < timeline).or_else(older);
+    let parent = forked_off.or(parent_timeline).filter(|id| *id < timeline).or_else(older);
     model.timelines.push(Timeline { id: timeline, parent, fork, node: name.clone(), at, parent_index: off });
     model.group.set_history(name, Some(model.group.timelines.len() - 1));
 }
 
 /// Records the timeline and the rule of a new primary.
-pub fn record_promotion(model: &mut ModelMut, name: &NodeName, timeline: u32, fork: Option<Lsn>, names: &str) {
+pub fn record_promotion(
+    model: &mut ModelMut,
+    name: &NodeName,
+    timeline: u32,
+    fork: Option<Lsn>,
+    sync_standby_names: &str,
+) {
     let before = model.node(name).and_then(|n| n.sample.as_ref()).map(|s| s.timeline);
     start_timeline(model, name, timeline, before, fork);
     if let Some(sample) = model.node_mut(name).and_then(|n| n.sample.as_mut()) {
         sample.timeline = timeline;
-        names.clone_into(&mut sample.settings.synchronous_standby_names);
+        sync_standby_names.clone_into(&mut sample.settings.synchronous_standby_names);
     }
 }
 
 /// A failover or switchover has succeeded.
-pub fn handed_over(model: &mut ModelMut, id: OpId, taken: &HandoverResult) {
+pub fn on_handover_succeeded(model: &mut ModelMut, id: OpId, taken: &HandoverResult) {
     let Some(h) = model.group.handover_mut(id) else { return };
     h.alone = taken.followed.is_empty() && taken.missed.is_empty();
     h.repointed = h.repointed.or(Some(model.shared.now)).filter(|_| !h.alone);
@@ -136,33 +148,33 @@ pub fn handed_over(model: &mut ModelMut, id: OpId, taken: &HandoverResult) {
         }
     }
     if let Some(old) = old {
-        late_standbys::note_missed(model, &old, &new, &taken.missed);
+        late_standbys::record_unrepointed_standbys(model, &old, &new, &taken.missed);
     }
-    report_timings(model);
+    report_handover_timings(model);
 }
 
 /// The writer's first write was acknowledged on this node.
-pub fn first_ack(model: &mut ModelMut, node: &NodeName) {
+pub fn record_first_acked_write(model: &mut ModelMut, node: &NodeName) {
     let wanted = |h: &&mut Handover| h.new.as_ref() == Some(node) && h.promoted.is_some() && h.acked.is_none();
     if let Some(h) = model.group.handovers.last_mut().filter(wanted) {
         h.acked = Some(model.shared.now);
         // Whether other standbys follow is known only at the end of the handover.
-        if model.view().handover().is_none() {
-            report_timings(model);
+        if model.view().active_handover().is_none() {
+            report_handover_timings(model);
         }
     }
 }
 
-fn report_timings(model: &mut ModelMut) {
+fn report_handover_timings(model: &mut ModelMut) {
     let Some(h) = model.handovers.last_mut().filter(|h| !h.reported && h.failed.is_none()) else { return };
-    if let Some(sentence) = h.summary() {
+    if let Some(sentence) = h.timing_summary() {
         h.reported = true;
         model.log(Actor::Lab, Tone::Good, sentence);
     }
 }
 
 /// A handover has failed: the writer goes back to where it was.
-pub fn handover_failed(model: &mut ModelMut, id: OpId, why: &str) -> Vec<Effect> {
+pub fn on_handover_failed(model: &mut ModelMut, id: OpId, why: &str) -> Vec<Effect> {
     let Some(h) = model.handover_mut(id) else { return Vec::new() };
     h.failed = Some(why.to_owned());
     h.waits_for.clear();

@@ -7,21 +7,25 @@ impl Group {
     /// Standbys and running primaries that are surely ahead of this standby, and by how many bytes (the greatest
     /// of received and replayed counts). WAL grows all the time, so only a sample from before this standby's own
     /// sample began proves that: if the other server's last sample is later, the one before it counts.
-    pub fn ahead_of(&self, name: &NodeName) -> Vec<(NodeName, u64)> {
+    pub fn nodes_ahead_with_lead_bytes(&self, name: &NodeName) -> Vec<(NodeName, u64)> {
         let Some(own) = self.node(name) else { return Vec::new() };
-        let Some((at, seen)) = position(own).zip(own.sample_started_at()) else { return Vec::new() };
-        let others = self.nodes.iter().filter(|n| n.name != *name && has_relevant_wal(n) && self.comparable(n, own));
-        let ahead = others.filter_map(|n| Some((n, position_at(n, seen)?))).filter(|(_, there)| *there > at);
+        let Some((at, seen)) = sampled_timeline_and_lsn(own).zip(own.sample_started_at()) else { return Vec::new() };
+        let others = self
+            .nodes
+            .iter()
+            .filter(|n| n.name != *name && is_standby_or_live_primary(n) && self.are_lsns_comparable(n, own));
+        let ahead = others.filter_map(|n| Some((n, timeline_and_lsn_at(n, seen)?))).filter(|(_, there)| *there > at);
         let ahead = ahead.map(|(n, there)| (n.name.clone(), there.1.bytes_ahead_of(at.1)));
         // On a later timeline but no further: its history has diverged from this one's.
         ahead.filter(|(_, bytes)| *bytes > 0).collect()
     }
 
     /// The same in sentences, with what it means for a promotion.
-    pub fn promotion_warning(&self, chosen: &NodeName, amount: impl Fn(u64) -> String) -> Option<String> {
+    pub fn promotion_warning(&self, chosen: &NodeName, format_lead: impl Fn(u64) -> String) -> Option<String> {
         let primary = |n: &NodeName| self.node(n).is_some_and(Node::is_primary);
-        let (primaries, standbys): (Vec<_>, Vec<_>) = self.ahead_of(chosen).into_iter().partition(|(n, _)| primary(n));
-        let more = |(n, bytes): &(NodeName, u64)| format!("{n} has {} more WAL than {chosen}.", amount(*bytes));
+        let (primaries, standbys): (Vec<_>, Vec<_>) =
+            self.nodes_ahead_with_lead_bytes(chosen).into_iter().partition(|(n, _)| primary(n));
+        let more = |(n, bytes): &(NodeName, u64)| format!("{n} has {} more WAL than {chosen}.", format_lead(*bytes));
         let mut sentences: Vec<String> = standbys.iter().map(more).collect();
         if !standbys.is_empty() {
             let names = joined(standbys.iter().map(|(n, _)| n), " and ");
@@ -34,23 +38,23 @@ impl Group {
             sentences.push(format!(
                 "{p} is a primary that {state}, and ahead of {chosen} by {}. {chosen} will lack that, and {p} stays a second primary until it \
                  is fenced.",
-                amount(bytes)
+                format_lead(bytes)
             ));
         }
         (!sentences.is_empty()).then(|| sentences.join(" "))
     }
 }
 
-fn position(node: &Node) -> Option<(u32, Lsn)> {
+fn sampled_timeline_and_lsn(node: &Node) -> Option<(u32, Lsn)> {
     node.sample.as_ref().map(|s| (s.timeline, s.wal))
 }
 
-fn position_at(node: &Node, seen: Stamp) -> Option<(u32, Lsn)> {
+fn timeline_and_lsn_at(node: &Node, seen: Stamp) -> Option<(u32, Lsn)> {
     let before = node.before.filter(|(at, ..)| *at <= seen).map(|(_, timeline, wal)| (timeline, wal));
-    if node.seen > Some(seen) { before } else { position(node) }
+    if node.seen > Some(seen) { before } else { sampled_timeline_and_lsn(node) }
 }
 
 /// Whether its WAL counts: a primary that is gone is what a promotion is for.
-fn has_relevant_wal(node: &Node) -> bool {
-    node.is_standby() || node.runs() || node.is_frozen()
+fn is_standby_or_live_primary(node: &Node) -> bool {
+    node.is_standby() || node.is_running() || node.is_frozen()
 }

@@ -27,7 +27,7 @@ pub(in crate::model) fn record_faults(model: &mut ModelMut) {
         return;
     }
     // What `reset` does to nodes is not a fault.
-    let now = if model.shared.is_resetting() { Vec::new() } else { active_faults(model.view()) };
+    let now = if model.shared.is_resetting() { Vec::new() } else { active_fault_kinds_and_texts(model.view()) };
     let at = model.shared.now;
     for span in model.fault_log.iter_mut().filter(|s| s.to.is_none()) {
         if !now.iter().any(|(_, what)| *what == span.what) {
@@ -50,18 +50,18 @@ pub(in crate::model) fn record_crash(model: &mut ModelMut, node: &NodeName) {
 }
 
 /// The faults that `heal` knows, and those that it can't repair.
-fn active_faults(model: Model) -> Vec<(&'static str, String)> {
+fn active_fault_kinds_and_texts(model: Model) -> Vec<(&'static str, String)> {
     let engine = model.shared.engine_down.iter().map(|_| ("engine-lost", "the engine doesn't answer".to_owned()));
     let slots =
         model.nodes.iter().flat_map(|n| n.sample.iter().flat_map(|s| &s.slots).map(move |slot| (&n.name, slot)));
     let lost = slots.filter(|(_, slot)| slot.wal_status == Some(WalStatus::Lost));
     let lost = lost.map(|(on, slot)| ("slot-lost", format!("slot {} on {on} is lost", slot.name)));
-    model.faults().iter().map(|f| (kind(f), describe(f))).chain(engine).chain(lost).collect()
+    model.faults().iter().map(|f| (fault_kind_name(f), describe(f))).chain(engine).chain(lost).collect()
 }
 
-fn kind(fault: &Fault) -> &'static str {
+fn fault_kind_name(fault: &Fault) -> &'static str {
     match fault {
-        Fault::Link(fault) => fault.kind.kind(),
+        Fault::Link(fault) => fault.kind.link_state_name(),
         Fault::Isolated(_) => "isolated",
         Fault::CutOff(_) => "region-cut",
         Fault::Frozen(_) => "frozen",

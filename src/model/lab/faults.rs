@@ -26,21 +26,21 @@ pub enum Fault {
 }
 
 impl Group {
-    fn is_rival(&self, node: &Node) -> bool {
+    fn is_rival_primary(&self, node: &Node) -> bool {
         let same = node.sample.as_ref().is_some_and(|s| Some(s.system_identifier) == self.system_identifier);
         same && node.is_primary_now() && self.primary.as_ref().is_some_and(|p| *p != node.name)
     }
 
     /// Other primaries of this cluster that run besides the lab's: a split brain.
-    pub fn rivals(&self) -> impl Iterator<Item = &Node> {
-        self.nodes.iter().filter(|n| n.runs() && self.is_rival(n))
+    pub fn rival_primaries(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|n| n.is_running() && self.is_rival_primary(n))
     }
 
     /// All running primaries of this cluster, the lab's first; None if there is only one. One that is down or frozen accepts no writes.
-    pub fn split_brain(&self) -> Option<Vec<&NodeName>> {
-        let runs = |n: &&Node| n.runs() && n.is_primary();
+    pub fn split_brain_primaries(&self) -> Option<Vec<&NodeName>> {
+        let runs = |n: &&Node| n.is_running() && n.is_primary();
         let all: Vec<&NodeName> =
-            self.primary_node().filter(runs).into_iter().chain(self.rivals()).map(|n| &n.name).collect();
+            self.primary_node().filter(runs).into_iter().chain(self.rival_primaries()).map(|n| &n.name).collect();
         (all.len() > 1).then_some(all)
     }
 }
@@ -52,10 +52,10 @@ impl Model<'_> {
         if self.shared.links.is_healthy() {
             return Vec::new();
         }
-        let regions = self.shared.regions.cut_off(&self.shared.links);
+        let regions = self.shared.regions.isolated_regions(&self.shared.links);
         let by_region =
             |a: &LinkEnd, b: &LinkEnd| regions.iter().any(|(_, all)| all.iter().any(|(c, d)| (a, b) == (c, d)));
-        let mut isolated = self.shared.links.isolated(self.linked().into_iter());
+        let mut isolated = self.shared.links.isolated_ends(self.linked_nodes().into_iter());
         if !regions.is_empty() {
             isolated.clear();
         }
@@ -75,10 +75,10 @@ impl Model<'_> {
         let states = self.nodes.iter().filter_map(|n| match n.state {
             NodeState::Frozen => Some(Fault::Frozen(n.name.clone())),
             NodeState::Exited(_) => Some(Fault::Down(n.name.clone())),
-            NodeState::Created | NodeState::Running | NodeState::Unknown if self.is_rival(n) => {
+            NodeState::Created | NodeState::Running | NodeState::Unknown if self.is_rival_primary(n) => {
                 Some(Fault::Rival(n.name.clone()))
             }
-            NodeState::Created | NodeState::Running | NodeState::Unknown => match self.pause_of(n)? {
+            NodeState::Created | NodeState::Running | NodeState::Unknown => match self.replay_pause_reason(n)? {
                 PauseReason::User => Some(Fault::ReplayPaused(n.name.clone())),
                 PauseReason::Postgres(low) => Some(Fault::ReplayStopped(n.name.clone(), low.to_string())),
                 PauseReason::Unknown => None,

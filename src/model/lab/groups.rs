@@ -18,15 +18,15 @@ use crate::model::{Group, NodeName, Shared, Stamp};
 pub const CLIENTS_PER_GROUP: u32 = 1_000_000;
 
 /// The numbers of a group's clients; no two groups share one.
-pub fn clients_of(group: usize) -> RangeInclusive<u32> {
+pub fn client_id_range_of(group: usize) -> RangeInclusive<u32> {
     let before = u32::try_from(group).unwrap_or(0) * CLIENTS_PER_GROUP;
     before + 1..=before + CLIENTS_PER_GROUP
 }
 
 impl Group {
     /// The numbers of this group's clients; in a lab of one group, all numbers.
-    pub fn clients(&self) -> RangeInclusive<u32> {
-        if self.group_name.is_some() { clients_of(self.number) } else { 0..=u32::MAX }
+    pub fn client_id_range(&self) -> RangeInclusive<u32> {
+        if self.group_name.is_some() { client_id_range_of(self.number) } else { 0..=u32::MAX }
     }
 }
 
@@ -81,12 +81,12 @@ impl Lab {
     }
 
     /// The first group; the only one of most labs.
-    pub fn first(&self) -> Model<'_> {
-        self.nth(0)
+    pub fn first_group(&self) -> Model<'_> {
+        self.group_at(0)
     }
 
     /// The group with this number, or the first if there is none.
-    pub fn nth(&self, number: usize) -> Model<'_> {
+    pub fn group_at(&self, number: usize) -> Model<'_> {
         Model { shared: &self.shared, group: self.groups.get(number).unwrap_or(&self.groups[0]) }
     }
 
@@ -95,41 +95,42 @@ impl Lab {
         ModelMut { shared: &mut self.shared, group: &mut self.groups[number] }
     }
 
-    pub fn count(&self) -> usize {
+    pub fn group_count(&self) -> usize {
         self.groups.len()
     }
 
     /// The number of the group that has this node.
-    pub fn group_of_node(&self, node: &NodeName) -> Option<usize> {
+    pub fn group_index_of_node(&self, node: &NodeName) -> Option<usize> {
         self.groups.iter().position(|group| group.node(node).is_some())
     }
 
     /// The number of the group with this name.
-    pub fn group_by_name(&self, name: &GroupName) -> Option<usize> {
+    pub fn group_index_by_name(&self, name: &GroupName) -> Option<usize> {
         self.groups.iter().position(|group| group.group_name.as_ref() == Some(name))
     }
 
     /// The number of the group that a condition names, or of the group of its node; else the first.
     pub(in crate::model) fn group_of(&self, condition: &Condition) -> Option<usize> {
         match condition.group() {
-            Some(name) => self.group_by_name(name),
-            None => Some(condition.node().and_then(|node| self.group_of_node(node)).unwrap_or(0)),
+            Some(name) => self.group_index_by_name(name),
+            None => Some(condition.node().and_then(|node| self.group_index_of_node(node)).unwrap_or(0)),
         }
     }
 
     /// Whether a condition holds in its group, and its value.
     pub(in crate::model) fn check(&self, condition: &Condition) -> (bool, QuantityValue) {
         let group = self.group_of(condition);
-        group.map_or((false, QuantityValue::Unknown), |number| condition.check(self.nth(number)))
+        group.map_or((false, QuantityValue::Unknown), |number| condition.holds_with_value(self.group_at(number)))
     }
 
     /// The value of each metric that the lesson's step shows or waits for, keyed by the metric's text.
-    pub fn metrics(&self) -> BTreeMap<String, String> {
+    pub fn lesson_metric_values(&self) -> BTreeMap<String, String> {
         let script = self.shared.script.as_ref();
-        let shown = script.and_then(Script::text_step).map_or(&[][..], |step| &step.show);
-        let watched = script.and_then(Script::step).map_or(&[][..], Step::conditions).iter().map(Condition::metric);
+        let shown = script.and_then(Script::displayed_text_step).map_or(&[][..], |step| &step.show);
+        let watched =
+            script.and_then(Script::current_step).map_or(&[][..], Step::conditions).iter().map(Condition::metric);
         let value_of = |metric: &Metric| {
-            let group_model = self.iter().find(|group| metric.belongs_to(*group)).unwrap_or(self.first());
+            let group_model = self.iter().find(|group| metric.belongs_to_group(*group)).unwrap_or(self.first_group());
             (metric.to_string(), metric.describe_current(group_model))
         };
         shown.iter().chain(watched).map(value_of).collect()
@@ -152,10 +153,10 @@ impl Lab {
 
     /// The lab as a learner would see it at this text of the lesson, even if the text was skipped.
     #[must_use]
-    pub fn with_text(&self, step: usize) -> Self {
+    pub fn snapshot_at_lesson_step(&self, step: usize) -> Self {
         let mut lab = self.clone();
         let Shared { now, script: Some(script), ops, .. } = &mut lab.shared else { return lab };
-        let asks = script.question(step).is_some();
+        let asks = script.question_at_step(step).is_some();
         // If the text was skipped, the next actions have already started. They could reveal the answer.
         let was_passed = script.at > step;
         (script.at, script.reread, script.interactive, script.hints) = (step, None, true, 0);
@@ -200,7 +201,7 @@ impl Lab {
         &mut self,
         mut apply: impl FnMut(&mut ModelMut) -> Vec<Effect>,
     ) -> Vec<Effect> {
-        (0..self.count()).flat_map(|group| self.with_group(group, &mut apply)).collect()
+        (0..self.group_count()).flat_map(|group| self.with_group(group, &mut apply)).collect()
     }
 }
 

@@ -1,6 +1,6 @@
 //! The initial state of a lab, also after `reset`.
 
-use crate::model::commands::Origin;
+use crate::model::commands::CommandOrigin;
 use crate::model::commands::action::Action;
 use crate::model::failover::detector::Detector;
 use crate::model::failover::handover::Timeline;
@@ -17,23 +17,23 @@ use crate::model::work::ledger::Ledger;
 use crate::model::{Lab, LabStage, ModelMut, Node, Writer};
 
 /// Sets up the groups and starts bring-up.
-pub fn open(lab: &mut Lab, opening: LabConfig) -> Vec<Effect> {
-    lab.init_groups(opening.topology.groups());
-    lab.shared.lab = opening.lab;
-    lab.shared.runtime = opening.runtime;
-    lab.shared.source = opening.source;
-    lab.shared.read_only = opening.read_only;
-    lab.shared.script = opening.script;
-    lab.shared.disk_floor = opening.disk_floor;
-    lab.shared.topology = opening.topology;
-    let writer = Writer { first: opening.writer.clone(), plan: opening.writer, follows: true, ..Writer::default() };
+pub fn start_bring_up(lab: &mut Lab, config: LabConfig) -> Vec<Effect> {
+    lab.init_groups(config.topology.groups());
+    lab.shared.lab = config.lab;
+    lab.shared.runtime = config.runtime;
+    lab.shared.source = config.source;
+    lab.shared.read_only = config.read_only;
+    lab.shared.script = config.script;
+    lab.shared.disk_floor = config.disk_floor;
+    lab.shared.topology = config.topology;
+    let writer = Writer { first: config.writer.clone(), plan: config.writer, follows: true, ..Writer::default() };
     lab.for_each_group(|model| {
         model.heartbeat = true;
         model.writer = writer.clone();
         model.reset_to_topology();
         Vec::new()
     });
-    let id = lab.nth_mut(0).register_op(None, Origin::Lab);
+    let id = lab.nth_mut(0).register_op(None, CommandOrigin::Lab);
     vec![Effect::Run(id, Action::BringUp(lab.shared.topology.clone()))]
 }
 
@@ -45,7 +45,7 @@ impl ModelMut<'_> {
         self.nodes = plans.iter().map(|n| Node::new(n.name.clone(), n.upstream.clone())).collect();
         self.primary = plans.iter().find(|n| n.upstream.is_none()).map(|n| n.name.clone());
         self.shared.links = Links::default();
-        self.shared.regions = Regions::of(&topology);
+        self.shared.regions = Regions::from_topology(&topology);
         self.shared.subscriptions = topology.subscriptions;
     }
 
@@ -68,13 +68,13 @@ impl ModelMut<'_> {
         for node in &mut self.nodes {
             node.state = NodeState::Running;
         }
-        go_live(self, happened)
+        start_writer_and_heartbeat(self, happened)
     }
 }
 
 /// Makes the lab live after bring-up or `reset`: the writer and the heartbeat start.
-pub fn go_live(model: &mut ModelMut, happened: &OpOutput) -> Vec<Effect> {
-    let OpOutput::BroughtUp { ms, postgres, system_identifier, others, platform } = happened else { return Vec::new() };
+pub fn start_writer_and_heartbeat(model: &mut ModelMut, output: &OpOutput) -> Vec<Effect> {
+    let OpOutput::BroughtUp { ms, postgres, system_identifier, others, platform } = output else { return Vec::new() };
     model.shared.stage = LabStage::Live;
     model.shared.bring_up_ms = Some(*ms);
     let now = model.shared.now;

@@ -94,13 +94,13 @@ impl Journal {
     }
 
     /// How many entries were ever written.
-    pub fn written(&self) -> usize {
+    pub fn total_entries_written(&self) -> usize {
         self.dropped + self.entries.len()
     }
 
     /// Entry `n`, or the nearest one that is still kept; None while the journal is empty.
-    pub fn numbered(&self, n: usize) -> Option<(usize, &JournalEntry)> {
-        let last = self.written().checked_sub(1)?;
+    pub fn nearest_kept_entry(&self, n: usize) -> Option<(usize, &JournalEntry)> {
+        let last = self.total_entries_written().checked_sub(1)?;
         let n = n.clamp(self.dropped, last);
         self.entries.get(n - self.dropped).map(|entry| (n, entry))
     }
@@ -113,14 +113,14 @@ impl Journal {
     /// The newest entry is the result of the command whose entry is `asked`.
     pub(in crate::model) fn link_result(&mut self, asked: Option<usize>) {
         if let Some(asked) = asked {
-            self.results.insert(asked, self.written().saturating_sub(1));
+            self.results.insert(asked, self.total_entries_written().saturating_sub(1));
         }
         self.results = self.results.split_off(&self.dropped);
     }
 
     /// The exact steps of an entry; for a command's entry, the steps taken for it.
-    pub fn steps_for(&self, n: usize) -> &[ExactStep] {
-        let steps = |n: usize| self.numbered(n).map_or(&[][..], |(_, entry)| &entry.steps[..]);
+    pub fn steps_of_entry(&self, n: usize) -> &[ExactStep] {
+        let steps = |n: usize| self.nearest_kept_entry(n).map_or(&[][..], |(_, entry)| &entry.steps[..]);
         match (steps(n), self.results.get(&n)) {
             ([], Some(result)) => steps(*result),
             (steps, _) => steps,
@@ -128,24 +128,24 @@ impl Journal {
     }
 
     /// The number of the newest entry with exact steps; if none has any, of the newest entry.
-    pub fn last_action(&self) -> usize {
+    pub fn last_entry_number_with_steps(&self) -> usize {
         let index = self.entries.iter().rposition(|entry| !entry.steps.is_empty());
-        index.map_or(self.written().saturating_sub(1), |i| self.dropped + i)
+        index.map_or(self.total_entries_written().saturating_sub(1), |i| self.dropped + i)
     }
 
     /// The entries from number `n` on, as far as they are still kept.
-    pub fn since(&self, n: usize) -> impl Iterator<Item = &JournalEntry> {
+    pub fn entries_since(&self, n: usize) -> impl Iterator<Item = &JournalEntry> {
         self.entries.iter().skip(n.saturating_sub(self.dropped))
     }
 }
 
 impl<'a> Model<'a> {
     /// Entry `n`, or the nearest one that may be seen: a lesson's task or question may hide what was done for it.
-    pub fn entry(self, n: usize) -> Option<(usize, &'a JournalEntry)> {
-        let Some(script) = &self.shared.script else { return self.shared.journal.numbered(n) };
-        let hidden = script.hidden_entries();
-        let (n, _) = self.shared.journal.numbered(n)?;
-        self.shared.journal.numbered(hidden.nearest(n)).filter(|(n, _)| !hidden.contains(*n))
+    pub fn visible_journal_entry(self, n: usize) -> Option<(usize, &'a JournalEntry)> {
+        let Some(script) = &self.shared.script else { return self.shared.journal.nearest_kept_entry(n) };
+        let hidden = script.hidden_journal_entries();
+        let (n, _) = self.shared.journal.nearest_kept_entry(n)?;
+        self.shared.journal.nearest_kept_entry(hidden.nearest_visible_entry(n)).filter(|(n, _)| !hidden.contains(*n))
     }
 }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::basics::terms::CommitLevel;
 use crate::model::commands::action::Action;
-use crate::model::commands::{Command, Origin, Rate};
+use crate::model::commands::{Command, CommandOrigin, Rate};
 use crate::model::failover::detector::Probe;
 use crate::model::failover::election::PollAnswer;
 use crate::model::failover::lineage::Rejoined;
@@ -299,7 +299,7 @@ pub enum Msg {
     /// The lab starts.
     Open(Box<LabConfig>),
     /// A command, and where it came from.
-    Command(Command, Origin),
+    Command(Command, CommandOrigin),
     /// A key or command for the lesson.
     Play(Playback),
     /// An observation of a node, the engine, the relays or the disk.
@@ -337,9 +337,9 @@ pub enum Msg {
 
 impl Msg {
     /// Whether it is one of many such messages, so that the screen may show it a moment later.
-    pub fn is_routine(&self) -> bool {
+    pub fn can_delay_redraw(&self) -> bool {
         if let Self::Of(_, msg) = self {
-            return msg.is_routine();
+            return msg.can_delay_redraw();
         }
         matches!(
             self,

@@ -1,7 +1,7 @@
 //! Observations of servers and the passing of time: what changes the model without a command.
 
 use crate::model::basics::terms::{Stream, WalStatus};
-use crate::model::basics::text::{plural, singular_or_plural};
+use crate::model::basics::text::{count_with_noun, singular_or_plural};
 use crate::model::commands::requests;
 use crate::model::failover::{downtime, late_standbys, poll_standbys, promotion};
 use crate::model::lab::journal::{Actor, Tone};
@@ -23,7 +23,7 @@ const REPORT_UNREACHABLE_AFTER_MS: u64 = 500;
 /// Applies an observation of a node or of shared infrastructure.
 pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Effect> {
     match observation {
-        // `disk::record_free_space` handles it for the whole lab.
+        // `disk_space_line::record_free_space` handles it for the whole lab.
         Observation::Disk(_) => {}
         Observation::Engine(why) => record_engine_status(model, why),
         Observation::Relays(why) => record_relay_status(model, why),
@@ -55,9 +55,9 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
         }
         Observation::Node(name, NodeObservation::Locked(locked)) => report_lock_wait(model, &name, locked),
         Observation::Node(name, NodeObservation::Log(lines)) => {
-            report_fork(model, &name, &lines);
+            report_standby_past_fork(model, &name, &lines);
             report_crash(model, &name, &lines);
-            report_shortfall(model, &name, &lines);
+            report_setting_below_primary(model, &name, &lines);
             disk::report_full_disk(model, &name, &lines);
             let at = model.shared.now;
             if let Some(node) = model.node_mut(&name) {
@@ -71,11 +71,11 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
 }
 
 /// A standby that is ahead of its upstream's fork only repeats a line in its log (facts, "Electing safely").
-fn report_fork(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
+fn report_standby_past_fork(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     let forked = |l: &LogLine| l.text.contains("forked off current database system timeline");
     let Some(node) = model.node_mut(name).filter(|n| !n.reported.forked && lines.iter().any(forked)) else { return };
     node.reported.forked = true;
-    let text = wording::too_far_ahead(model.view(), name);
+    let text = wording::describe_standby_past_fork(model.view(), name);
     model.log(Actor::Lab, Tone::Bad, text);
 }
 
@@ -86,7 +86,7 @@ fn report_divergence(model: &mut ModelMut, name: &NodeName) {
     if model.view().pending_start_of(name).is_some() || !model.has_diverged_from(node, upstream) {
         return;
     }
-    let text = wording::diverged(model.view(), name, &upstream.name);
+    let text = wording::describe_diverged_standby(model.view(), name, &upstream.name);
     if let Some(node) = model.node_mut(name) {
         node.reported.forked = true;
     }
@@ -108,7 +108,7 @@ fn report_crash(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
 }
 
 /// PostgreSQL finds a setting lower than the primary's: it pauses replay, or ends. The severity of the log line before shows which.
-fn report_shortfall(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
+fn report_setting_below_primary(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
     let Some(node) = model.node(name) else { return };
     let mut before = node.logs.back().map(|l| l.line.severity.clone());
     let mut logged_shortfalls = Vec::new();
@@ -145,16 +145,16 @@ fn report_shortfall(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
 
 /// Records whether the user paused replay: two samples saw the pause, one at the primary came between, and no setting is too low.
 /// A pause by PostgreSQL comes with a line in the log.
-fn record_pause(model: &mut ModelMut, name: &NodeName, before: bool) {
+fn record_replay_pause(model: &mut ModelMut, name: &NodeName, was_paused: bool) {
     let Some(node) = model.node(name) else { return };
     let Some(sample) = &node.sample else { return };
     let over = node.shortfall.as_ref().is_some_and(|low| low.is_resolved(sample));
     let paused = sample.replay_paused;
     // The primary may have restarted, or be restarting, with settings that no sample has shown yet.
     let since = node.before.map(|(at, ..)| at);
-    let shown = |source: &Node| !source.runs() || (source.answers() && source.seen > since);
+    let shown = |source: &Node| !source.is_running() || (source.is_responding() && source.seen > since);
     let known = model.source_of(node).is_none_or(shown);
-    let by_hand = paused && (node.paused_by_user || (before && known && model.shortfalls(node).is_empty()));
+    let by_hand = paused && (node.paused_by_user || (was_paused && known && model.setting_shortfalls(node).is_empty()));
     let Some(node) = model.node_mut(name) else { return };
     node.paused_by_user = by_hand;
     if over {
@@ -162,8 +162,8 @@ fn record_pause(model: &mut ModelMut, name: &NodeName, before: bool) {
     }
 }
 
-fn record_engine_status(model: &mut ModelMut, why: Option<String>) {
-    match (why, model.shared.engine_down.take()) {
+fn record_engine_status(model: &mut ModelMut, outage_reason: Option<String>) {
+    match (outage_reason, model.shared.engine_down.take()) {
         (Some(why), None) => {
             let text = format!("the engine stopped answering: {why}; showing the last known state");
             model.shared.announce(Actor::Lab, Tone::Bad, text, Vec::new());
@@ -178,8 +178,8 @@ fn record_engine_status(model: &mut ModelMut, why: Option<String>) {
     }
 }
 
-fn record_relay_status(model: &mut ModelMut, why: Option<String>) {
-    let (tone, text) = match why {
+fn record_relay_status(model: &mut ModelMut, outage_reason: Option<String>) {
+    let (tone, text) = match outage_reason {
         Some(why) => {
             let text =
                 "the relay container has exited; nothing passes between nodes until replab has started another one";
@@ -192,7 +192,7 @@ fn record_relay_status(model: &mut ModelMut, why: Option<String>) {
 
 fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) {
     let now = model.shared.now;
-    let was_ours = is_ours(model.view(), name);
+    let was_ours = has_lab_system_identifier(model.view(), name);
     let Some(node) = model.node_mut(name) else { return };
     let before = node.sample.as_ref().map(|s| (s.role, s.timeline));
     let was_paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
@@ -209,13 +209,13 @@ fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) {
     node.seen = Some(now);
     node.sample = Some(sample);
     let was_reported = std::mem::take(&mut node.reported.unreachable);
-    record_pause(model, name, was_paused);
+    record_replay_pause(model, name, was_paused);
     if model.shared.is_resetting() {
         return;
     }
     model.ledger.had_sync_rule |= ruled;
-    if was_ours && !is_ours(model.view(), name) {
-        report_foreign_node(model, name);
+    if was_ours && !has_lab_system_identifier(model.view(), name) {
+        report_other_system_identifier(model, name);
     }
     if let Some((since, _)) = silent.filter(|_| was_reported) {
         let text = format!("{name} answers again after {:.1} s", now.ms_since(since) as f64 / 1e3);
@@ -225,7 +225,10 @@ fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) {
         report_role_change(model, name, before, after);
     }
     // A promotion always starts a new timeline.
-    if after.0 == Role::Primary && before.is_some_and(|b| b.1 < after.1) && is_ours(model.view(), name) {
+    if after.0 == Role::Primary
+        && before.is_some_and(|b| b.1 < after.1)
+        && has_lab_system_identifier(model.view(), name)
+    {
         promotion::start_timeline(model, name, after.1, before.map(|b| b.1), None);
     }
     model.seen_on(name, after.1);
@@ -234,14 +237,14 @@ fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) {
     if model.primary.as_ref() == Some(name) {
         write_results::resolve_guarantee(model);
     }
-    let serves = model.serving() == Some(name);
+    let serves = model.write_target_name() == Some(name);
     if serves {
         report_blocked_commits(model);
     }
-    report_links(model, Some(name));
-    report_slots(model, name);
+    report_link_state_changes(model, Some(name));
+    report_slot_status_changes(model, name);
     if serves {
-        report_impostors(model);
+        report_unknown_sync_standbys(model);
     }
 }
 
@@ -252,7 +255,7 @@ fn wal_bytes_per_second(node: &Node, now: Stamp, sample: &Sample) -> u64 {
 }
 
 /// A server may silently initialise an empty data directory and continue as if nothing had happened (facts, "What a failover loses").
-fn report_foreign_node(model: &mut ModelMut, name: &NodeName) {
+fn report_other_system_identifier(model: &mut ModelMut, name: &NodeName) {
     let text = format!(
         "{name} is another cluster now: its system identifier has changed, so its data directory was reinitialised outside \
          the lab. Writes can no longer be verified; `reset` rebuilds the lab"
@@ -264,7 +267,8 @@ fn report_foreign_node(model: &mut ModelMut, name: &NodeName) {
 /// Reports a second primary once; not during a handover, when the last sample may be outdated.
 fn report_second_primary(model: &mut ModelMut, name: &NodeName) {
     let moving = model.view().primary_may_change();
-    let rival = model.split_brain().is_some_and(|all| all.contains(&name) && model.primary.as_ref() != Some(name));
+    let rival =
+        model.split_brain_primaries().is_some_and(|all| all.contains(&name) && model.primary.as_ref() != Some(name));
     let Some(node) = model.node_mut(name).filter(|_| !moving) else { return };
     if std::mem::replace(&mut node.reported.rival, rival) || !rival {
         return;
@@ -277,32 +281,32 @@ fn report_second_primary(model: &mut ModelMut, name: &NodeName) {
     model.log(Actor::Lab, Tone::Bad, text);
 }
 
-fn report_slots(model: &mut ModelMut, name: &NodeName) {
+fn report_slot_status_changes(model: &mut ModelMut, name: &NodeName) {
     let rows: Vec<SlotRow> = model.slots().into_iter().filter(|s| s.on == *name).map(|s| s.row).collect();
     for row in rows {
         let (Some(node), Some(status)) = (model.node_mut(name), row.wal_status) else { continue };
         let before = node.reported.slots.insert(row.name.clone(), status);
         if before.is_some_and(|b| b != status) || (before.is_none() && status != WalStatus::Reserved) {
-            let (tone, text) = wording::slot(model.view(), name, &row);
+            let (tone, text) = wording::describe_slot_wal_status(model.view(), name, &row);
             model.log(Actor::Lab, tone, text);
         }
     }
 }
 
 /// Reports once which connections the rule counts though they are not, or may not be, standbys of the lab.
-fn report_impostors(model: &mut ModelMut) {
+fn report_unknown_sync_standbys(model: &mut ModelMut) {
     let now = model.view().describe_foreign_senders();
     let before = std::mem::replace(&mut model.reported_impostors, now.clone());
     for text in now.iter().filter(|text| !before.contains(text)) {
         model.log(Actor::Lab, Tone::Warn, text.clone());
     }
-    if now.is_empty() && !before.is_empty() && !model.serving_rule_text().unwrap_or_default().trim().is_empty() {
-        let server = model.serving().map_or(String::new(), |server| format!(" of {server}"));
+    if now.is_empty() && !before.is_empty() && !model.write_target_rule_text().unwrap_or_default().trim().is_empty() {
+        let server = model.write_target_name().map_or(String::new(), |server| format!(" of {server}"));
         model.log(Actor::Lab, Tone::Good, format!("only standbys of the lab count for the rule{server} again"));
     }
 }
 
-fn is_ours(model: Model, name: &NodeName) -> bool {
+fn has_lab_system_identifier(model: Model, name: &NodeName) -> bool {
     let sample = model.node(name).and_then(|n| n.sample.as_ref());
     sample.is_some_and(|s| Some(s.system_identifier) == model.system_identifier)
 }
@@ -319,14 +323,14 @@ fn report_role_change(model: &mut ModelMut, name: &NodeName, before: (Role, u32)
 fn report_blocked_commits(model: &mut ModelMut) {
     let waiting = model.view().blocked_commits().iter().filter(|w| w.listed).count();
     // Without a rule PostgreSQL is just releasing them.
-    let ruled = model.serving_rule_text().is_some_and(|text| !text.trim().is_empty());
-    let own = model.view().recently_stalled() || model.view().is_comparing_rules();
+    let ruled = model.write_target_rule_text().is_some_and(|text| !text.trim().is_empty());
+    let own = model.view().replab_recently_stalled() || model.view().is_comparing_rules();
     match (model.reported_waiting, waiting) {
         (0, 1..) if ruled && !own => {
             let whom = model.view().required_standbys().describe();
-            let server = model.serving().map_or("the primary", NodeName::as_str);
+            let server = model.write_target_name().map_or("the primary", NodeName::as_str);
             let (commits, wait) =
-                (plural(waiting as u64, "commit"), singular_or_plural(waiting as u64, "waits", "wait"));
+                (count_with_noun(waiting as u64, "commit"), singular_or_plural(waiting as u64, "waits", "wait"));
             let text =
                 format!("{commits} {wait} for a synchronous standby ({whom}): done on {server}, not acknowledged");
             model.log(Actor::Lab, Tone::Warn, text);
@@ -345,7 +349,7 @@ fn report_lock_wait(model: &mut ModelMut, name: &NodeName, locked: Option<LockWa
     let before = std::mem::replace(&mut node.reported.lock_holder, locked.as_ref().map(|locked| locked.pid));
     match locked {
         Some(locked) if before != Some(locked.pid) => {
-            let text = wording::locked(name, &locked);
+            let text = wording::describe_lock_wait(name, &locked);
             model.log(Actor::Lab, Tone::Warn, text);
         }
         None if before.is_some() => {
@@ -356,11 +360,11 @@ fn report_lock_wait(model: &mut ModelMut, name: &NodeName, locked: Option<LockWa
 }
 
 /// Reports once when the state of a standby's link changes: of links that a sample of `seen` can show, or of all.
-fn report_links(model: &mut ModelMut, seen: Option<&NodeName>) {
+fn report_link_state_changes(model: &mut ModelMut, sampled_node: Option<&NodeName>) {
     if model.shared.is_resetting() || model.view().is_comparing_rules() {
         return;
     }
-    let concerns = |n: &Node| seen.is_none_or(|seen| n.name == *seen || n.follows(seen));
+    let concerns = |n: &Node| sampled_node.is_none_or(|seen| n.name == *seen || n.follows(seen));
     for status in model.view().replication_status_of(concerns) {
         let word = match &status.link {
             LinkStatus::Connected(state) => state.to_string(),
@@ -371,17 +375,18 @@ fn report_links(model: &mut ModelMut, seen: Option<&NodeName>) {
         };
         let upstream = status.upstream.as_ref().map(ToString::to_string).unwrap_or_default();
         // An upstream that doesn't answer has only old values, and its own state is reported elsewhere.
-        let upstream_answers = status.upstream.as_ref().and_then(|u| model.node(u)).is_some_and(Node::answers);
+        let upstream_answers = status.upstream.as_ref().and_then(|u| model.node(u)).is_some_and(Node::is_responding);
         // Links that broke while replab was stalled recover automatically; those that don't are reported later.
         let lost = matches!(status.link, LinkStatus::LastKnown { .. } | LinkStatus::Disconnected);
-        let own = lost && model.view().recently_stalled();
-        let cut = status.upstream.as_ref().is_some_and(|up| model.shared.links.between(up, &status.name).cut);
+        let own = lost && model.view().replab_recently_stalled();
+        let cut =
+            status.upstream.as_ref().is_some_and(|up| model.shared.links.faults_between_nodes(up, &status.name).cut);
         let Some(node) = model.node_mut(&status.name) else { continue };
         let frozen = node.is_frozen();
         let receives =
             node.sample.as_ref().is_some_and(|s| s.receiver.as_ref().is_some_and(|r| r.status == Stream::Streaming));
-        let believes_connected = cut && receives && node.answers();
-        if own && node.runs() {
+        let believes_connected = cut && receives && node.is_responding();
+        if own && node.is_running() {
             continue;
         }
         let before = std::mem::replace(&mut node.reported.link, word.clone());
@@ -421,13 +426,13 @@ fn on_unreachable(model: &mut ModelMut, name: &NodeName, why: String) {
     let since = node.unreachable.as_ref().map_or(now, |(since, _)| *since);
     node.unreachable = Some((since, why.clone()));
     // One missed sample only means a busy machine, and a node that is down or frozen was reported already.
-    let new = !node.reported.unreachable && node.sample.is_some() && node.runs();
+    let new = !node.reported.unreachable && node.sample.is_some() && node.is_running();
     let lasts = now.ms_since(since) >= REPORT_UNREACHABLE_AFTER_MS;
     if new && lasts && !resetting && !model.node(name).is_some_and(|node| model.view().is_starting(node)) {
         model.node_mut(name).iter_mut().for_each(|node| node.reported.unreachable = true);
-        model.log(Actor::Lab, Tone::Warn, wording::unreachable(name, &why));
+        model.log(Actor::Lab, Tone::Warn, wording::describe_unreachable_node(name, &why));
     }
-    report_links(model, Some(name));
+    report_link_state_changes(model, Some(name));
 }
 
 fn on_state_change(model: &mut ModelMut, name: &NodeName, state: NodeState) {
@@ -448,7 +453,7 @@ fn on_state_change(model: &mut ModelMut, name: &NodeName, state: NodeState) {
 }
 
 /// Records the phase that a slow operation has reached.
-pub fn phase(model: &mut ModelMut, node: Option<&NodeName>, text: String) -> Vec<Effect> {
+pub fn record_operation_phase(model: &mut ModelMut, node: Option<&NodeName>, text: String) -> Vec<Effect> {
     match node.and_then(|name| model.node_mut(name)) {
         Some(node) => node.phase = (!text.is_empty()).then_some(text),
         None => model.shared.phase = text,
@@ -457,12 +462,16 @@ pub fn phase(model: &mut ModelMut, node: Option<&NodeName>, text: String) -> Vec
 }
 
 /// replab itself was stalled: it sampled no server and its relays carried nothing, so silence during that time doesn't count.
-pub fn on_stall(model: &mut ModelMut, ms: u64) -> Vec<Effect> {
+pub fn on_replab_stalled(model: &mut ModelMut, stalled_ms: u64) -> Vec<Effect> {
     let now = model.shared.now;
     // The heartbeat was stalled, too.
     (model.shared.stall_ended_at, model.heartbeat_since) = (Some(now), now);
     model.detector.reset_timers(now);
-    let lasted = if ms < 10_000 { format!("{:.1} s", ms as f64 / 1e3) } else { format!("{} s", ms / 1_000) };
+    let lasted = if stalled_ms < 10_000 {
+        format!("{:.1} s", stalled_ms as f64 / 1e3)
+    } else {
+        format!("{} s", stalled_ms / 1_000)
+    };
     let text = format!(
         "replab was stalled for {lasted}. Meanwhile it sampled no node, wrote nothing and carried nothing on its links: no \
          node is to blame for that silence"
@@ -474,13 +483,13 @@ pub fn on_stall(model: &mut ModelMut, ms: u64) -> Vec<Effect> {
 }
 
 /// Checks what time alone changes: silent links, slow stops, the failure detector and late standbys.
-pub fn tick(model: &mut ModelMut) -> Vec<Effect> {
+pub fn run_periodic_checks(model: &mut ModelMut) -> Vec<Effect> {
     if model.shared.stage == LabStage::Live {
-        report_links(model, None);
+        report_link_state_changes(model, None);
         clean_stop::explain_slow_stops(model);
-        let mut effects = poll_standbys::watch_primary(model);
-        for command in late_standbys::repoint_returned(model) {
-            effects.extend(requests::run_internal(model, command));
+        let mut effects = poll_standbys::fail_over_if_primary_dead(model);
+        for command in late_standbys::repoint_returned_standbys(model) {
+            effects.extend(requests::run_lab_issued_command(model, command));
         }
         return effects;
     }

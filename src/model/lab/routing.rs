@@ -1,7 +1,7 @@
 //! Which groups a message or a command concerns.
 
 use crate::model::commands::requests::{self, Accepted};
-use crate::model::commands::{Command, CommandFacts, CommandScope, Origin};
+use crate::model::commands::{Command, CommandFacts, CommandOrigin, CommandScope};
 use crate::model::lab::groups::route_effects;
 use crate::model::lab::messages::{Effect, Msg};
 use crate::model::nodes::sample::Observation;
@@ -10,7 +10,7 @@ use crate::model::{Group, Lab, ModelMut, NodeName, OpId};
 
 /// The groups that a message concerns.
 pub fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
-    let of_node = |name: &NodeName| vec![lab.group_of_node(name).unwrap_or(0)];
+    let of_node = |name: &NodeName| vec![lab.group_index_of_node(name).unwrap_or(0)];
     let of_op = |id: &OpId| vec![lab.shared.ops.get(id).map_or(0, |op| op.group)];
     match msg {
         Msg::Observed(Observation::Node(name, _))
@@ -22,7 +22,7 @@ pub fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
         Msg::Reached(id, _) | Msg::Done(id, _) => of_op(id),
         Msg::Observed(Observation::Engine(_) | Observation::Traffic(_) | Observation::Disk(_))
         | Msg::Tick
-        | Msg::Stalled(_) => (0..lab.count()).collect(),
+        | Msg::Stalled(_) => (0..lab.group_count()).collect(),
         Msg::Open(_)
         | Msg::Command(..)
         | Msg::Play(_)
@@ -41,14 +41,17 @@ pub fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
 fn target_groups<'a>(lab: &Lab, command: &'a Command) -> Result<(Vec<usize>, &'a Command), String> {
     let (group, command) = command.split_group();
     if let Some(name) = group {
-        return lab.group_by_name(name).map(|number| (vec![number], command)).ok_or_else(|| no_group(lab, name));
+        return lab
+            .group_index_by_name(name)
+            .map(|number| (vec![number], command))
+            .ok_or_else(|| unknown_group_message(lab, name));
     }
     let facts = command.facts();
     let groups = match facts.scope {
         CommandScope::Lab => vec![0],
-        CommandScope::EachGroup => (0..lab.count()).collect(),
-        CommandScope::Group if lab.count() == 1 => vec![0],
-        CommandScope::Group => vec![group_of_nodes(lab, &facts)?.ok_or_else(|| ask_for_group(lab, command))?],
+        CommandScope::EachGroup => (0..lab.group_count()).collect(),
+        CommandScope::Group if lab.group_count() == 1 => vec![0],
+        CommandScope::Group => vec![group_of_nodes(lab, &facts)?.ok_or_else(|| group_required_message(lab, command))?],
     };
     Ok((groups, command))
 }
@@ -57,14 +60,18 @@ fn target_groups<'a>(lab: &Lab, command: &'a Command) -> Result<(Vec<usize>, &'a
 fn group_of_nodes(lab: &Lab, facts: &CommandFacts) -> Result<Option<usize>, String> {
     let mut found: Option<(usize, &NodeName)> = None;
     for name in &facts.names {
-        let group = lab.group_of_node(name).ok_or_else(|| {
-            let names: Vec<&str> = lab.groups.iter().flat_map(Group::names).map(NodeName::as_str).collect();
+        let group = lab.group_index_of_node(name).ok_or_else(|| {
+            let names: Vec<&str> = lab.groups.iter().flat_map(Group::node_names).map(NodeName::as_str).collect();
             format!("there is no node {name}; the nodes are {}", names.join(", "))
         })?;
         match found {
             Some((other, first)) if other != group => {
                 if facts.crosses_groups
-                    && lab.shared.subscription_status.iter().any(|subscription| subscription.links(first, name))
+                    && lab
+                        .shared
+                        .subscription_status
+                        .iter()
+                        .any(|subscription| subscription.uses_link_between(first, name))
                 {
                     continue;
                 }
@@ -76,7 +83,7 @@ fn group_of_nodes(lab: &Lab, facts: &CommandFacts) -> Result<Option<usize>, Stri
     Ok(found.map(|(group, _)| group))
 }
 
-fn no_group(lab: &Lab, name: &GroupName) -> String {
+fn unknown_group_message(lab: &Lab, name: &GroupName) -> String {
     let names: Vec<&str> = lab.shared.group_names.iter().map(GroupName::as_str).collect();
     if names.is_empty() {
         return format!("this lab has one group, and it has no name: leave `{name}` out");
@@ -84,24 +91,25 @@ fn no_group(lab: &Lab, name: &GroupName) -> String {
     format!("there is no group {name}; the groups are {}", names.join(", "))
 }
 
-fn ask_for_group(lab: &Lab, command: &Command) -> String {
+fn group_required_message(lab: &Lab, command: &Command) -> String {
     let word = command.group_preposition().unwrap_or("in");
     let choices: Vec<String> = lab.shared.group_names.iter().map(|name| format!("`{command} {word} {name}`")).collect();
     format!("in which group? {}", choices.join(" or "))
 }
 
 /// Starts a command; the error says why it is refused. It counts as started if at least one group accepts it.
-pub fn request(lab: &mut Lab, command: Command, origin: Origin) -> Result<Accepted, String> {
-    if let Some(parts) = command.expand(&lab.shared.regions).filter(|parts| !parts.is_empty()) {
-        return combine_results(parts.into_iter().map(|part| request(lab, part, origin)));
+pub fn request_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> Result<Accepted, String> {
+    if let Some(parts) = command.expand_region_to_nodes(&lab.shared.regions).filter(|parts| !parts.is_empty()) {
+        return combine_results(parts.into_iter().map(|part| request_command(lab, part, origin)));
     }
-    start_in_groups(lab, &command, |model, command| requests::request(model, command, origin))
+    start_in_groups(lab, &command, |model, command| requests::start_or_defer_command(model, command, origin))
 }
 
 /// Starts a lesson's command without validating it, for a dry run that knows too little about the cluster.
 pub fn start_unchecked(lab: &mut Lab, command: &Command) -> Vec<Effect> {
-    let accepted =
-        start_in_groups(lab, command, |model, command| requests::start(model, None, command, Origin::Script));
+    let accepted = start_in_groups(lab, command, |model, command| {
+        requests::start_admitted_command(model, None, command, CommandOrigin::Script)
+    });
     accepted.map(|(_, effects)| effects).unwrap_or_default()
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::Origin;
+use crate::model::commands::CommandOrigin;
 use crate::model::lab::journal::{Actor, Journal, JournalEntry, Tone};
 use crate::model::lab::messages::Platform;
 use crate::model::lessons::script::Script;
@@ -112,18 +112,18 @@ pub struct Shared {
 
 impl Shared {
     /// The image that the nodes' containers are created from; None where nodes are processes.
-    pub fn image(&self) -> Option<&str> {
+    pub fn container_image(&self) -> Option<&str> {
         (self.runtime == "docker").then_some(&self.source)
     }
 
     /// Whether the lab's steps can be shown as commands for a shell: these name the nodes' containers.
-    pub fn has_shell_commands(&self) -> bool {
-        self.image().is_some()
+    pub fn can_show_steps_as_shell(&self) -> bool {
+        self.container_image().is_some()
     }
 
     /// Whether a command is a part of the running trial, not an action of the learner.
-    pub fn is_from_exam(&self, origin: Origin) -> bool {
-        matches!((origin, &self.exam), (Origin::External(_), Some((_, Grade::Running, _))))
+    pub fn is_from_exam(&self, origin: CommandOrigin) -> bool {
+        matches!((origin, &self.exam), (CommandOrigin::External(_), Some((_, Grade::Running, _))))
     }
 
     /// The lesson that plays, or the one that was left.

@@ -1,6 +1,6 @@
 //! The only place where the model changes: it passes each message to the module that handles it.
 
-use crate::model::commands::{Command, Origin, member, outcomes, requests};
+use crate::model::commands::{Command, CommandOrigin, member, outcomes, requests};
 use crate::model::failover::{client_failover, downtime, poll_standbys, promotion};
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::{Effect, Milestone, Msg, OpOutcome, OpOutput};
@@ -17,15 +17,15 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
     lab.shared.now = lab.shared.now.max(at);
     let writes = matches!(msg, Msg::Tried(_) | Msg::Wrote(_) | Msg::Of(..));
     let mut effects = match msg {
-        Msg::Open(opening) => initial_state::open(lab, *opening),
+        Msg::Open(opening) => initial_state::start_bring_up(lab, *opening),
         Msg::Command(command, origin) => on_command(lab, command, origin),
-        Msg::Play(key) => playing::key(lab, key),
+        Msg::Play(key) => playing::handle_playback_key(lab, key),
         Msg::Observed(Observation::Disk(free)) => disk::record_free_space(lab, free),
-        Msg::Of(group, msg) if group < lab.count() => lab.with_group(group, |model| apply_to_group(model, *msg)),
+        Msg::Of(group, msg) if group < lab.group_count() => lab.with_group(group, |model| apply_to_group(model, *msg)),
         Msg::Done(id, OpOutcome { result: Ok(up @ OpOutput::BroughtUp { .. }), steps }) => {
             let outcome = OpOutcome { result: Ok(up.clone()), steps };
-            let first = lab.with_group(0, |model| outcomes::complete(model, id, outcome));
-            let others = (1..lab.count()).flat_map(|group| lab.with_group(group, |model| model.reset_state(&up)));
+            let first = lab.with_group(0, |model| outcomes::complete_operation(model, id, outcome));
+            let others = (1..lab.group_count()).flat_map(|group| lab.with_group(group, |model| model.reset_state(&up)));
             first.into_iter().chain(others.collect::<Vec<_>>()).collect()
         }
         msg @ (Msg::Observed(_)
@@ -53,28 +53,28 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
     };
     if !writes {
         effects.extend(subscription_status::refresh_subscriptions(lab));
-        effects.extend(client_failover::move_clients(lab));
+        effects.extend(client_failover::update_client_destinations(lab));
         effects.extend(client_limit::limit_clients(lab));
         effects.extend(lab.for_each_group(read_routing::route_reads));
     }
     lab.close_dead_sessions();
     effects.extend(lab.for_each_group(requests::resume_deferred));
-    effects.extend(playing::advance(lab));
+    effects.extend(playing::advance_lesson(lab));
     lab.for_each_group(|model| {
         fault_log::record_faults(model);
         downtime::update_downtime(model);
         Vec::new()
     });
     client_failover::adapt_writer_plans(lab, &mut effects);
-    disk::hold_writer(lab, &mut effects);
+    disk::pause_writer_if_disk_low(lab, &mut effects);
     effects
 }
 
 /// Starts a command, or logs why it is refused.
-fn on_command(lab: &mut Lab, command: Command, origin: Origin) -> Vec<Effect> {
+fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> Vec<Effect> {
     let is_from_exam = lab.shared.is_from_exam(origin);
-    let undo = command.inverse(lab.first());
-    let (answer, mut effects) = match routing::request(lab, command.clone(), origin) {
+    let undo = command.inverse(lab.first_group());
+    let (answer, mut effects) = match routing::request_command(lab, command.clone(), origin) {
         Ok((ops, effects)) => {
             if !is_from_exam {
                 playing::on_user_command(lab, &command, &ops, undo);
@@ -86,7 +86,7 @@ fn on_command(lab: &mut Lab, command: Command, origin: Origin) -> Vec<Effect> {
             (Err(why), Vec::new())
         }
     };
-    if let Origin::External(number) = origin {
+    if let CommandOrigin::External(number) = origin {
         effects.push(Effect::Answer(number, answer));
     }
     effects
@@ -97,13 +97,13 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         Msg::Observed(observation) => observations::on_observation(model, observation),
         Msg::Tried(ranges) => write_results::on_attempts(model, &ranges),
         Msg::Wrote(answers) => write_results::on_acks(model, &answers),
-        Msg::Pulse(pulse) => write_results::pulse(model, pulse),
+        Msg::Pulse(pulse) => write_results::record_writer_metrics(model, pulse),
         Msg::Reads(pulse) => {
             let now = model.shared.now;
-            model.readers.add_pulse(now, pulse);
+            model.readers.record_read_metrics(now, pulse);
             Vec::new()
         }
-        Msg::Phase(node, text) => observations::phase(model, node.as_ref(), text),
+        Msg::Phase(node, text) => observations::record_operation_phase(model, node.as_ref(), text),
         Msg::Reached(id, Milestone::Counted(only)) => {
             member::report_stranded_rows(model, id, &only);
             Vec::new()
@@ -112,20 +112,20 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
             comparison::replace_table(&mut model.shared.comparisons, table);
             Vec::new()
         }
-        Msg::Reached(id, reached) => promotion::reached(model, id, reached),
+        Msg::Reached(id, reached) => promotion::on_handover_milestone(model, id, reached),
         Msg::Probed(node, probe) => poll_standbys::on_probe(model, &node, &probe),
         Msg::FirstAck(node) => {
-            promotion::first_ack(model, &node);
+            promotion::record_first_acked_write(model, &node);
             model.writer.arrived = Some(node);
             Vec::new()
         }
-        Msg::SessionEnded(name, why) => outcomes::session_lost(model, &name, &why),
+        Msg::SessionEnded(name, why) => outcomes::report_lost_session(model, &name, &why),
         Msg::OtherSlots(node, slots) => {
-            let (tone, text) = wording::other_slots(&node, &slots);
+            let (tone, text) = wording::describe_foreign_slots(&node, &slots);
             model.log(Actor::Lab, tone, text);
             Vec::new()
         }
-        Msg::Done(id, outcome) => outcomes::complete(model, id, outcome),
+        Msg::Done(id, outcome) => outcomes::complete_operation(model, id, outcome),
         Msg::Graded(trial, grade, why) => {
             model.shared.exam = Some((trial, grade, why.clone()));
             model.shared.announce(
@@ -136,19 +136,19 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
             );
             Vec::new()
         }
-        Msg::Tick => observations::tick(model),
-        Msg::Stalled(ms) => observations::on_stall(model, ms),
+        Msg::Tick => observations::run_periodic_checks(model),
+        Msg::Stalled(ms) => observations::on_replab_stalled(model, ms),
         Msg::Open(_) | Msg::Command(..) | Msg::Play(_) | Msg::Of(..) => Vec::new(),
     }
 }
 
-impl From<Origin> for Actor {
-    fn from(origin: Origin) -> Self {
+impl From<CommandOrigin> for Actor {
+    fn from(origin: CommandOrigin) -> Self {
         match origin {
-            Origin::User => Self::User,
-            Origin::Script => Self::Script,
-            Origin::Lab => Self::Lab,
-            Origin::External(_) => Self::External,
+            CommandOrigin::User => Self::User,
+            CommandOrigin::Script => Self::Script,
+            CommandOrigin::Lab => Self::Lab,
+            CommandOrigin::External(_) => Self::External,
         }
     }
 }

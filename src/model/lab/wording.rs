@@ -1,7 +1,7 @@
 //! Journal messages about events that no command caused.
 
 use crate::model::basics::terms::WalStatus;
-use crate::model::basics::text::{plural, singular_or_plural};
+use crate::model::basics::text::{count_with_noun, singular_or_plural};
 use crate::model::failover::downtime;
 use crate::model::failover::lineage::HistoryEntry;
 use crate::model::lab::journal::Tone;
@@ -10,7 +10,7 @@ use crate::model::primaries::subscriptions::SubscriptionStatus;
 use crate::model::{Model, Node, NodeName};
 
 /// For a running node that can't be queried, with the error of the server or the operating system.
-pub fn unreachable(name: &NodeName, why: &str) -> String {
+pub fn describe_unreachable_node(name: &NodeName, why: &str) -> String {
     if why.contains("53300") {
         return format!("{name} has too many connections: the lab can't open a session to monitor it ({why})");
     }
@@ -24,9 +24,9 @@ pub fn unreachable(name: &NodeName, why: &str) -> String {
 }
 
 /// For sessions that wait for a lock.
-pub fn locked(name: &NodeName, locked: &LockWait) -> String {
+pub fn describe_lock_wait(name: &NodeName, locked: &LockWait) -> String {
     let LockWait { waiting, table, pid, holder, query, open_s } = locked;
-    let (sessions, wait) = (plural(*waiting, "session"), singular_or_plural(*waiting, "waits", "wait"));
+    let (sessions, wait) = (count_with_noun(*waiting, "session"), singular_or_plural(*waiting, "waits", "wait"));
     let holder = if holder.is_empty() { String::new() } else { format!(" ({holder})") };
     format!(
         "{sessions} on {name} {wait} for a lock on {table}. Process {pid}{holder} holds it, in a transaction that has been open for {open_s} s; its last \
@@ -35,12 +35,12 @@ pub fn locked(name: &NodeName, locked: &LockWait) -> String {
 }
 
 /// For a standby whose log says that its upstream's timeline forked off before the standby's own position.
-pub fn too_far_ahead(model: Model, name: &NodeName) -> String {
+pub fn describe_standby_past_fork(model: Model, name: &NodeName) -> String {
     let upstream = model.node(name).and_then(|n| n.upstream.clone());
     let Some(upstream) = upstream else {
         return format!("{name} can't follow its upstream: their histories have diverged");
     };
-    let pair = model.pair(name, &upstream);
+    let pair = model.history_pair(name, &upstream);
     let why = match (pair.node.last(), pair.source.get(pair.node.len())) {
         (Some(own), Some(next)) if pair.node.iter().zip(&pair.source).all(|(a, b)| a.index == b.index) => {
             format!("{name} has replayed more of {own} than {} had when it started timeline {}", next.by, next.id)
@@ -51,10 +51,10 @@ pub fn too_far_ahead(model: Model, name: &NodeName) -> String {
 }
 
 /// For a standby whose history differs from its upstream's.
-pub fn diverged(model: Model, name: &NodeName, upstream: &NodeName) -> String {
-    let pair = model.pair(name, upstream);
+pub fn describe_diverged_standby(model: Model, name: &NodeName, upstream: &NodeName) -> String {
+    let pair = model.history_pair(name, upstream);
     let on = |line: &[HistoryEntry]| line.last().map_or_else(|| "a history of its own".to_owned(), ToString::to_string);
-    let why = pair.id_collision().map_or_else(
+    let why = pair.describe_timeline_id_clash().map_or_else(
         || format!("{name} is on {}, and {upstream} on {}", on(&pair.node), on(&pair.source)),
         |why| format!("{why}. PostgreSQL compares only numbers and may stream all the same"),
     );
@@ -62,7 +62,7 @@ pub fn diverged(model: Model, name: &NodeName, upstream: &NodeName) -> String {
 }
 
 /// For a session that ended unexpectedly. A server says why it ends a session; a killed server process says nothing.
-pub fn session_lost(model: Model, session: &NodeName, node: &NodeName, message: &str) -> String {
+pub fn describe_lost_session(model: Model, session: &NodeName, node: &NodeName, message: &str) -> String {
     let during = model.active_commands().find(|command| downtime::ends(model, command, node));
     match (message, during) {
         ("", Some(command)) => {
@@ -79,7 +79,7 @@ pub fn session_lost(model: Model, session: &NodeName, node: &NodeName, message: 
 
 /// For a slot whose `wal_status` has changed; if it is lost, with PostgreSQL's reason where it gives one.
 /// A slot that no standby of this node uses may belong to a former standby, another program or the user.
-pub fn slot(model: Model, on: &NodeName, row: &SlotRow) -> (Tone, String) {
+pub fn describe_slot_wal_status(model: Model, on: &NodeName, row: &SlotRow) -> (Tone, String) {
     let (slot, status) = (&row.name, row.wal_status.unwrap_or(WalStatus::Unknown));
     let is_its = |n: &Node| n.name.as_str() == slot && n.follows(on);
     let is_a_standbys = !row.logical && model.nodes.iter().any(is_its);
@@ -127,7 +127,7 @@ pub fn slot(model: Model, on: &NodeName, row: &SlotRow) -> (Tone, String) {
 }
 
 /// For the slots of other programs on a node that is a standby again.
-pub fn other_slots(node: &NodeName, slots: &OtherSlots) -> (Tone, String) {
+pub fn describe_foreign_slots(node: &NodeName, slots: &OtherSlots) -> (Tone, String) {
     let (source, mut sentences) = (&slots.source, Vec::new());
     if let Some(first) = slots.kept.first() {
         sentences.push(format!(
@@ -162,13 +162,13 @@ mod tests {
             moved: all(moved),
             gone: Vec::new(),
         };
-        let (tone, text) = other_slots(&name("p"), &slots(&["archiver", "cdc"], &["app"]));
+        let (tone, text) = describe_foreign_slots(&name("p"), &slots(&["archiver", "cdc"], &["app"]));
         assert_eq!(tone, Tone::Warn);
         assert_eq!(
             text,
             "p still has slots of other programs: archiver, cdc. They did not move to s1. Each keeps its WAL on p until it is dropped: \
              `sql p SELECT pg_drop_replication_slot('archiver')`. Failover slots are on s1 now, and p has dropped its old ones: app"
         );
-        assert_eq!(other_slots(&name("p"), &slots(&[], &["app"])).0, Tone::Plain);
+        assert_eq!(describe_foreign_slots(&name("p"), &slots(&[], &["app"])).0, Tone::Plain);
     }
 }

@@ -14,9 +14,9 @@ pub use crate::model::basics::units::Dimension;
 pub use metric::Metric;
 pub use quantities::{ArgumentKind, QUANTITIES, Quantity, QuantityValue};
 pub use words::SESSION_NAME_RULE;
-pub(super) use words::log_line;
+pub(super) use words::format_log_line;
 
-use crate::model::basics::aliases::{recorded_spelling, standard_spelling};
+use crate::model::basics::aliases::{spelling_for_recordings, with_alias_resolved};
 use crate::model::basics::units;
 use crate::model::nodes::topology::GroupName;
 use crate::model::{Model, NodeName};
@@ -37,7 +37,7 @@ enum Comparison {
 
 impl Comparison {
     /// Whether it looks for a part of a text.
-    fn searches(self) -> bool {
+    fn is_substring_match(self) -> bool {
         matches!(self, Self::Contains | Self::NotContains)
     }
 }
@@ -73,12 +73,12 @@ pub struct ConditionError(String);
 
 impl Condition {
     /// Whether it holds now, and the quantity's value. With an unknown value it never holds.
-    pub fn check(&self, model: Model) -> (bool, QuantityValue) {
-        let now = self.metric.now(model);
+    pub fn holds_with_value(&self, model: Model) -> (bool, QuantityValue) {
+        let now = self.metric.current_value(model);
         if let (Comparison::Contains | Comparison::NotContains, QuantityValue::Text(part)) = (self.cmp, &self.value) {
-            return words::search(now, self.cmp == Comparison::Contains, part);
+            return words::match_substring(now, self.cmp == Comparison::Contains, part);
         }
-        (holds(&now, self.cmp, &self.value), now)
+        (comparison_holds(&now, self.cmp, &self.value), now)
     }
 
     /// A value of its quantity, with the unit.
@@ -91,8 +91,8 @@ impl Condition {
         &self.metric
     }
 
-    pub fn quantity(&self) -> &'static str {
-        self.metric.quantity()
+    pub fn quantity_name(&self) -> &'static str {
+        self.metric.quantity_name()
     }
 
     /// The quantity's node argument.
@@ -106,15 +106,15 @@ impl Condition {
     }
 
     /// Whether it must name a group where a lab has several: it names no node or session, and its value isn't the same for all groups.
-    pub fn is_per_group(&self) -> bool {
+    pub fn needs_group_name(&self) -> bool {
         const SHARED: [&str; 6] = ["copies", "disk_free", "sql_rows", "sql_value", "sqlstate", "writer_held"];
-        self.metric.of.is_none() && !SHARED.contains(&self.quantity())
+        self.metric.of.is_none() && !SHARED.contains(&self.quantity_name())
     }
 
     /// The node's name that it compares with, if its quantity is `primary`.
-    pub fn named(&self) -> Option<&str> {
+    pub fn expected_primary_name(&self) -> Option<&str> {
         let QuantityValue::Text(name) = &self.value else { return None };
-        (self.quantity() == "primary" && !self.cmp.searches()).then_some(name)
+        (self.quantity_name() == "primary" && !self.cmp.is_substring_match()).then_some(name)
     }
 
     /// The word that its quantity must equal, if it is a word.
@@ -123,8 +123,8 @@ impl Condition {
     }
 
     /// A lint: why this well-formed condition can never hold, or never fail.
-    pub fn lint(&self) -> Option<String> {
-        let (quantity, name) = (self.metric.quantity, self.quantity());
+    pub fn why_always_true_or_false(&self) -> Option<String> {
+        let (quantity, name) = (self.metric.quantity, self.quantity_name());
         let is_of_sign = |c: &char| "!=<>~".contains(*c);
         let sign: String = self.text.chars().skip_while(|c| !is_of_sign(c)).take_while(is_of_sign).collect();
         if COMPARISONS.iter().all(|(known, _)| *known != sign) {
@@ -135,7 +135,7 @@ impl Condition {
             (QuantityValue::Number(n), Dimension::Count) if n.fract() != 0.0 && name != "commits_per_s" && !ordered => {
                 Some(format!("`{name}` is a whole number; it is never {n}"))
             }
-            (QuantityValue::Text(_), _) if ordered && words::vocabulary(name).is_some() => {
+            (QuantityValue::Text(_), _) if ordered && words::allowed_values_of(name).is_some() => {
                 Some(format!("`{name}` is a word, and words are compared with = or !="))
             }
             _ => None,
@@ -143,13 +143,13 @@ impl Condition {
     }
 
     /// The quantity's session argument.
-    pub fn of_session(&self) -> Option<&NodeName> {
+    pub fn session_argument(&self) -> Option<&NodeName> {
         self.metric.of.as_ref().filter(|_| self.metric.quantity.of == ArgumentKind::Session)
     }
 }
 
-fn holds(now: &QuantityValue, cmp: Comparison, value: &QuantityValue) -> bool {
-    let order = match (now, value) {
+fn comparison_holds(actual: &QuantityValue, cmp: Comparison, expected: &QuantityValue) -> bool {
+    let order = match (actual, expected) {
         (QuantityValue::Number(a), QuantityValue::Number(b)) => a.partial_cmp(b),
         (QuantityValue::Text(a), QuantityValue::Text(b)) if a.eq_ignore_ascii_case(b) => {
             Some(std::cmp::Ordering::Equal)
@@ -179,7 +179,7 @@ impl fmt::Display for Condition {
 
 impl From<Condition> for String {
     fn from(condition: Condition) -> Self {
-        recorded_spelling(&condition.text)
+        spelling_for_recordings(&condition.text)
     }
 }
 
@@ -206,42 +206,44 @@ impl FromStr for Condition {
         let quantity = metric.quantity;
         words::check_comparison(quantity, cmp).map_err(ConditionError)?;
         let value = parse_value(quantity, right)?;
-        if let (QuantityValue::Text(word), false) = (&value, cmp.searches()) {
-            words::check_word(quantity.name, word).map_err(ConditionError)?;
+        if let (QuantityValue::Text(word), false) = (&value, cmp.is_substring_match()) {
+            words::require_allowed_value(quantity.name, word).map_err(ConditionError)?;
         }
-        Ok(Self { text: standard_spelling(text.trim()), metric, cmp, value })
+        Ok(Self { text: with_alias_resolved(text.trim()), metric, cmp, value })
     }
 }
 
-fn parse_value(quantity: &Quantity, right: &str) -> Result<QuantityValue, ConditionError> {
-    if right.is_empty() {
+fn parse_value(quantity: &Quantity, value_text: &str) -> Result<QuantityValue, ConditionError> {
+    if value_text.is_empty() {
         return Err(ConditionError(format!("`{}` is compared with nothing", quantity.name)));
     }
     if matches!(quantity.dimension, Dimension::Text | Dimension::Lines) {
-        return Ok(QuantityValue::Text(right.trim_matches(['\'', '"']).to_owned()));
+        return Ok(QuantityValue::Text(value_text.trim_matches(['\'', '"']).to_owned()));
     }
-    Ok(QuantityValue::Number(parse_number(quantity.name, quantity.dimension, right)?))
+    Ok(QuantityValue::Number(parse_number(quantity.name, quantity.dimension, value_text)?))
 }
 
 /// Parses a size with its unit, such as `1MB`, into bytes.
-pub fn size(text: &str) -> Result<u64, ConditionError> {
+pub fn parse_size_bytes(text: &str) -> Result<u64, ConditionError> {
     let bytes = parse_number("disk_free", Dimension::Bytes, text.trim())?;
     if bytes < 0.0 { Err(ConditionError(format!("`{text}` is negative"))) } else { Ok(bytes as u64) }
 }
 
 /// A number with its unit, in the base unit of the quantity `name`.
 fn parse_number(name: &str, dimension: Dimension, text: &str) -> Result<f64, ConditionError> {
-    let (digits, unit) = units::split(text);
+    let (digits, unit) = units::split_number_and_unit(text);
     let number: f64 = digits.parse().map_err(|_| ConditionError(format!("`{text}` is not a number")))?;
-    let (known, base) = dimension.units();
-    if let Some(factor) = units::factor(known, units::normalize_unit(unit)) {
+    let (known, base) = dimension.units_and_base_factor();
+    if let Some(factor) = units::unit_factor(known, units::normalize_unit(unit)) {
         return Ok(number * factor as f64 / base as f64);
     }
     match (dimension == Dimension::Count, unit) {
         (is_count, "") if is_count || number == 0.0 => Ok(number),
         (true, _) => Err(ConditionError(format!("`{name}` is a plain count; `{unit:.12}` doesn't belong there"))),
-        (false, "") => Err(ConditionError(format!("`{name}` needs a unit: {}", units::names(known)))),
-        (false, _) => Err(ConditionError(format!("`{unit:.12}` is no unit of `{name}`: use {}", units::names(known)))),
+        (false, "") => Err(ConditionError(format!("`{name}` needs a unit: {}", units::list_unit_names(known)))),
+        (false, _) => {
+            Err(ConditionError(format!("`{unit:.12}` is no unit of `{name}`: use {}", units::list_unit_names(known))))
+        }
     }
 }
 
@@ -276,7 +278,7 @@ mod tests {
             ("rule ~ FIRST", false),
             ("session(a) = idle", false),
         ] {
-            assert_eq!(text.parse::<Condition>().unwrap().check(model.first()).0, holds, "{text}");
+            assert_eq!(text.parse::<Condition>().unwrap().holds_with_value(model.first_group()).0, holds, "{text}");
         }
     }
 
@@ -291,7 +293,7 @@ mod tests {
             ("sql_value >> 3", Some("`>>` is no comparison")),
             ("log(p) ~ => x", None),
         ] {
-            let lint = text.parse::<Condition>().unwrap().lint();
+            let lint = text.parse::<Condition>().unwrap().why_always_true_or_false();
             assert_eq!(lint.is_some(), part.is_some(), "{text}: {lint:?}");
             assert!(lint.unwrap_or_default().contains(part.unwrap_or_default()));
         }
@@ -325,7 +327,7 @@ mod tests {
         #[test]
         fn arbitrary_input_does_not_panic(text in ".{0,80}") {
             if let Ok(condition) = text.parse::<Condition>() {
-                condition.check(Lab::default().first());
+                condition.holds_with_value(Lab::default().first_group());
                 prop_assert_eq!(condition.to_string().parse::<Condition>().map(|c| c.text), Ok(text.trim().to_owned()));
             }
         }

@@ -10,7 +10,7 @@ mod task;
 mod texts;
 mod your_turn;
 
-pub use reader::key;
+pub use reader::handle_playback_key;
 pub use your_turn::on_user_command;
 
 use crate::model::lab::journal::{Actor, Tone};
@@ -19,10 +19,10 @@ use crate::model::lessons::script::{Script, Step, StepKind, StepProgress, StepRe
 use crate::model::{Lab, LabStage, Stamp};
 
 /// Advances the lesson until it has to wait.
-pub fn advance(lab: &mut Lab) -> Vec<Effect> {
-    let Some(mut playing) = LessonRunner::of(lab) else { return Vec::new() };
-    if playing.lab.shared.stage == LabStage::Live && playing.reset_for_jump() {
-        playing.play();
+pub fn advance_lesson(lab: &mut Lab) -> Vec<Effect> {
+    let Some(mut playing) = LessonRunner::for_active_lesson(lab) else { return Vec::new() };
+    if playing.lab.shared.stage == LabStage::Live && playing.poll_reset_before_jump() {
+        playing.play_until_blocked();
     }
     playing.effects
 }
@@ -35,7 +35,7 @@ struct LessonRunner<'a> {
 
 impl<'a> LessonRunner<'a> {
     /// None if no lesson plays.
-    fn of(lab: &'a mut Lab) -> Option<Self> {
+    fn for_active_lesson(lab: &'a mut Lab) -> Option<Self> {
         lab.shared.script.is_some().then_some(Self { lab, effects: Vec::new() })
     }
 
@@ -48,7 +48,7 @@ impl<'a> LessonRunner<'a> {
     }
 
     /// The current step. The lesson must not be over.
-    fn step(&self) -> &Step {
+    fn current_step(&self) -> &Step {
         &self.script().steps[self.script().at]
     }
 
@@ -57,14 +57,14 @@ impl<'a> LessonRunner<'a> {
     }
 
     fn step_started_at(&self) -> Stamp {
-        self.script().progress.since().unwrap_or(self.now())
+        self.script().progress.started_at().unwrap_or(self.now())
     }
 
-    fn say(&mut self, tone: Tone, text: impl Into<String>) {
+    fn log_to_journal(&mut self, tone: Tone, text: impl Into<String>) {
         self.lab.log(Actor::Script, tone, text);
     }
 
-    fn play(&mut self) {
+    fn play_until_blocked(&mut self) {
         let now = self.now();
         self.script_mut().started_at.get_or_insert(now);
         while !self.script().is_over() {
@@ -73,7 +73,7 @@ impl<'a> LessonRunner<'a> {
                 let scene = self.lab.cluster_summary();
                 self.script_mut().scenes.push(scene);
             }
-            if !self.play_step() {
+            if !self.try_complete_step() {
                 return;
             }
         }
@@ -82,56 +82,61 @@ impl<'a> LessonRunner<'a> {
         }
     }
 
-    fn play_step(&mut self) -> bool {
-        let done = self.script().progress.index();
-        match self.step().kind.clone() {
-            _ if self.is_left_to_the_learner() => self.finish(true, "left to the learner".to_owned()),
-            StepKind::Task(_) => self.finish(true, String::new()),
-            StepKind::Goal { conditions, within_ms, during_ms } => self.check_goal(&conditions, within_ms, during_ms),
-            StepKind::Say(_) if self.is_learner_next() => self.finish(true, String::new()),
-            StepKind::Say(_) | StepKind::Observe(_) => self.show_text(String::new()),
-            StepKind::Ask(question) => self.ask(&question),
-            StepKind::Reveal(of) => self.show_text(self.script().revealed(of)),
+    fn try_complete_step(&mut self) -> bool {
+        let done = self.script().progress.command_or_attempt_index();
+        match self.current_step().kind.clone() {
+            _ if self.is_left_to_the_learner() => self.finish_step(true, "left to the learner".to_owned()),
+            StepKind::Task(_) => self.finish_step(true, String::new()),
+            StepKind::Goal { conditions, within_ms, during_ms } => {
+                self.poll_goal_step(&conditions, within_ms, during_ms)
+            }
+            StepKind::Say(_) if self.is_next_step_learner_action() => self.finish_step(true, String::new()),
+            StepKind::Say(_) | StepKind::Observe(_) => self.poll_text_step(String::new()),
+            StepKind::Ask(question) => self.poll_question_step(&question),
+            StepKind::Reveal(of) => self.poll_text_step(self.script().revealed(of)),
             StepKind::Do(_) | StepKind::Together(_) if self.waits_for_learner() => false,
             StepKind::Do(commands) if done < commands.len() => self.run_commands(&commands[done..=done]),
             StepKind::Together(commands) if done == 0 => self.run_commands(&commands),
-            StepKind::Do(_) | StepKind::Together(_) => self.action_succeeded(String::new()),
-            StepKind::Sql(query) => self.run_query(&query),
-            StepKind::Wait { condition, within_ms } => self.check(condition, within_ms, 0),
-            StepKind::Expect { condition, within_ms, during_ms } => self.check(condition, within_ms, during_ms),
-            StepKind::Pause(ms) => self.pause(ms),
+            StepKind::Do(_) | StepKind::Together(_) => self.on_action_succeeded(String::new()),
+            StepKind::Sql(query) => self.poll_query_step(&query),
+            StepKind::Wait { condition, within_ms } => self.poll_check_step(condition, within_ms, 0),
+            StepKind::Expect { condition, within_ms, during_ms } => {
+                self.poll_check_step(condition, within_ms, during_ms)
+            }
+            StepKind::Pause(ms) => self.finish_step_after_delay(ms),
         }
     }
 
     /// The current step waits in this state.
-    fn wait(&mut self, progress: StepProgress) -> bool {
+    fn keep_step_waiting(&mut self, progress: StepProgress) -> bool {
         self.script_mut().progress = progress;
         false
     }
 
-    fn pause(&mut self, ms: u64) -> bool {
+    fn finish_step_after_delay(&mut self, ms: u64) -> bool {
         let since = self.step_started_at();
         if self.now().ms_since(since) < ms {
-            return self.wait(StepProgress::Watching { since, held: None });
+            return self.keep_step_waiting(StepProgress::Watching { since, held: None });
         }
-        self.finish(true, String::new())
+        self.finish_step(true, String::new())
     }
 
     /// Ends the current step, and goes to the next.
-    fn finish(&mut self, ok: bool, detail: String) -> bool {
+    fn finish_step(&mut self, ok: bool, detail: String) -> bool {
         self.finish_with_summary(ok, detail, String::new())
     }
 
     /// Like `finish`; `wording` is the result as shown to the user.
-    fn finish_with_summary(&mut self, ok: bool, detail: String, wording: String) -> bool {
-        let (ms, after) = (self.now().ms_since(self.step_started_at()), self.lab.shared.journal.written());
+    fn finish_with_summary(&mut self, ok: bool, detail: String, user_summary: String) -> bool {
+        let (ms, after) =
+            (self.now().ms_since(self.step_started_at()), self.lab.shared.journal.total_entries_written());
         if !ok {
-            let name = &self.step().name;
+            let name = &self.current_step().name;
             let text = if detail.starts_with(name) { detail.clone() } else { format!("{name}: {detail}") };
-            self.say(Tone::Bad, text);
+            self.log_to_journal(Tone::Bad, text);
         }
         let script = self.script_mut();
-        script.results.push(StepResult { ok, ms, detail, wording, after });
+        script.results.push(StepResult { ok, ms, detail, wording: user_summary, after });
         script.go_to(script.at + 1);
         script.furthest = script.furthest.max(script.at);
         if !script.is_fast_forwarding() {
@@ -141,19 +146,19 @@ impl<'a> LessonRunner<'a> {
     }
 
     /// Fails the current step, and ends the lesson.
-    fn fail(&mut self, why: String) -> bool {
-        self.finish(false, why);
-        self.end_early()
+    fn fail_step_and_end_lesson(&mut self, why: String) -> bool {
+        self.finish_step(false, why);
+        self.end_lesson_early()
     }
 
     /// Ends the lesson: its next texts would be wrong.
-    fn end_early(&mut self) -> bool {
+    fn end_lesson_early(&mut self) -> bool {
         let script = self.script_mut();
         let steps = script.steps.len();
         (script.at, script.jump) = (steps, None);
-        if let Some(step) = script.stopped_at().map(|at| at + 1) {
+        if let Some(step) = script.fatal_step_index().map(|at| at + 1) {
             let text = format!("the lesson stops here, at step {step} of {steps}: the remaining texts would be wrong");
-            self.say(Tone::Bad, text);
+            self.log_to_journal(Tone::Bad, text);
         }
         true
     }

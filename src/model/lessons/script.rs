@@ -58,7 +58,7 @@ pub enum StepProgress {
 
 impl StepProgress {
     /// When the step began; None if it hasn't.
-    pub fn since(&self) -> Option<Stamp> {
+    pub fn started_at(&self) -> Option<Stamp> {
         match *self {
             Self::NotStarted => None,
             Self::Reading(since)
@@ -70,12 +70,12 @@ impl StepProgress {
     }
 
     /// The index of the current command or attempt.
-    pub fn index(&self) -> usize {
+    pub fn command_or_attempt_index(&self) -> usize {
         if let Self::Running { index, .. } = self { *index } else { 0 }
     }
 
     /// The operations of the current command or attempt, once submitted.
-    pub fn ops(&self) -> Option<&[OpId]> {
+    pub fn submitted_ops(&self) -> Option<&[OpId]> {
         if let Self::Running { ops, .. } = self { ops.as_deref() } else { None }
     }
 }
@@ -178,27 +178,28 @@ impl Script {
     }
 
     /// Its name without directory and extension, safe to share.
-    pub fn stem(&self) -> &str {
+    pub fn file_stem(&self) -> &str {
         self.name.rsplit('/').next().unwrap_or_default().trim_end_matches(".toml")
     }
 
     /// Whether links between nodes need relays: the lesson adds faults to them, regions have latency between them, or groups subscribe to each other.
-    pub fn faults_links(&self, topology: &Topology) -> bool {
+    pub fn needs_link_relays(&self, topology: &Topology) -> bool {
         let nodes = || topology.nodes.iter().map(|plan| &plan.name);
         let between = |command: &Command| {
-            command.facts().cuts_links || command.link_fault().is_some_and(|(_, which)| which.is_between_nodes(nodes()))
+            command.facts().cuts_links
+                || command.link_fault().is_some_and(|(_, which)| which.includes_node_to_node_link(nodes()))
         };
         topology.needs_relays() || self.required_commands().any(between)
     }
 
     /// Whether it freezes nodes.
-    pub fn freezes(&self) -> bool {
+    pub fn freezes_nodes(&self) -> bool {
         self.required_commands()
             .any(|command| command.facts().process_effect.is_some_and(|(fate, _)| fate == ProcessEffect::Freezes))
     }
 
     /// Whether each server gets its share of the processors, as `compare reads` needs it.
-    pub fn shares_processors(&self) -> bool {
+    pub fn needs_cpu_shares(&self) -> bool {
         self.required_commands()
             .any(|command| *command.split_group().1 == CompareCommand(ComparisonSubject::Reads).into())
     }
@@ -215,27 +216,27 @@ impl Script {
     }
 
     /// The failed step that ended the lesson early.
-    pub fn stopped_at(&self) -> Option<usize> {
+    pub fn fatal_step_index(&self) -> Option<usize> {
         (self.is_over() && self.results.len() < self.steps.len()).then(|| self.results.len().saturating_sub(1))
     }
 
     /// Whether a step after the current one checks the last SQL result, before other SQL runs.
-    pub fn asks_for_sql_result(&self) -> bool {
+    pub fn later_step_checks_sql_result(&self) -> bool {
         const RESULT: [&str; 3] = ["sqlstate", "sql_value", "sql_rows"];
         let runs_sql = |step: &Step| step.query().is_some() || step.commands().iter().any(|c| c.sql().is_some());
         let asks = |step: &Step| {
             let mut metrics = step.conditions().iter().chain(&step.holds).map(Condition::metric).chain(&step.show);
-            metrics.any(|metric| RESULT.contains(&metric.quantity()))
+            metrics.any(|metric| RESULT.contains(&metric.quantity_name()))
         };
         self.steps.iter().skip(self.at + 1).take_while(|step| !runs_sql(step)).any(asks)
     }
 
     /// The current step; the failed one if the lesson ended early.
     pub fn current_index(&self) -> usize {
-        self.stopped_at().unwrap_or(self.at)
+        self.fatal_step_index().unwrap_or(self.at)
     }
 
-    pub fn step(&self) -> Option<&Step> {
+    pub fn current_step(&self) -> Option<&Step> {
         self.steps.get(self.at)
     }
 
@@ -256,19 +257,19 @@ impl Script {
     }
 
     /// The step whose text is on the screen: the current one, the last one before it, or the one read again.
-    pub fn text_at(&self) -> Option<usize> {
-        self.reread.or_else(|| self.current_text())
+    pub fn displayed_text_index(&self) -> Option<usize> {
+        self.reread.or_else(|| self.latest_text_index())
     }
 
     /// The current step if it is a text, else the last text before it.
-    pub fn current_text(&self) -> Option<usize> {
+    pub fn latest_text_index(&self) -> Option<usize> {
         self.steps.iter().take(self.current_index() + 1).rposition(Step::is_text)
     }
 
     /// Checks that held, and those that failed. Any other step that failed counts as a failed check.
-    pub fn tally(&self) -> (usize, usize) {
+    pub fn passed_and_failed_counts(&self) -> (usize, usize) {
         let done = self.steps.iter().zip(&self.results);
-        let checks: Vec<bool> = done.filter(|(s, r)| s.checks() || !r.ok).map(|(_, r)| r.ok).collect();
+        let checks: Vec<bool> = done.filter(|(s, r)| s.has_check() || !r.ok).map(|(_, r)| r.ok).collect();
         let good = checks.iter().filter(|ok| **ok).count();
         (good, checks.len() - good)
     }
@@ -280,7 +281,7 @@ impl Script {
 
     /// Records the time if the current step starts a chapter.
     pub(in crate::model) fn record_chapter(&mut self, now: Stamp) {
-        let begins = self.step().is_some_and(|step| step.chapter.is_some());
+        let begins = self.current_step().is_some_and(|step| step.chapter.is_some());
         if begins && !self.is_fast_forwarding() && self.chapter_starts.last().is_none_or(|(at, _)| *at != self.at) {
             self.chapter_starts.push((self.at, now));
         }
@@ -292,13 +293,13 @@ impl Script {
     }
 
     /// The step that `[` and `]` start from: the current one, the target of a jump, or the one where the lesson ended early.
-    pub fn here(&self) -> usize {
+    pub fn navigation_step_index(&self) -> usize {
         self.jump.as_ref().map_or(self.current_index().min(self.results.len()), |jump| jump.to)
     }
 
     /// Where `[` goes: to the beginning of this chapter; from there, to the chapter before. 0 is the lesson's beginning.
     pub fn previous_chapter(&self) -> usize {
-        let here = self.here().min(self.steps.len());
+        let here = self.navigation_step_index().min(self.steps.len());
         let begins =
             |at: usize| self.chapters().map(|(step, _)| step).take_while(|step| *step < at).last().unwrap_or(0);
         let this = begins((here + 1).min(self.steps.len()));
@@ -308,6 +309,6 @@ impl Script {
 
     /// Where `]` goes: to the next chapter.
     pub fn next_chapter(&self) -> Option<usize> {
-        self.chapters().map(|(step, _)| step).find(|step| *step > self.here())
+        self.chapters().map(|(step, _)| step).find(|step| *step > self.navigation_step_index())
     }
 }

@@ -74,8 +74,8 @@ pub enum LinkFaultKind {
 }
 
 impl DirectionFaults {
-    fn inject(&mut self, inject: LinkFaultKind) {
-        match inject {
+    fn inject(&mut self, kind: LinkFaultKind) {
+        match kind {
             LinkFaultKind::Cut => self.cut = true,
             LinkFaultKind::Refuse => self.refuse = true,
             LinkFaultKind::Slow(slow) => self.slow = Some(slow),
@@ -92,7 +92,7 @@ impl DirectionFaults {
     }
 
     /// All faults, the worst first.
-    pub fn kinds(&self) -> impl Iterator<Item = LinkFaultKind> + use<> {
+    pub fn active_faults_worst_first(&self) -> impl Iterator<Item = LinkFaultKind> + use<> {
         let cut = self.cut.then_some(LinkFaultKind::Cut);
         let refuse = self.refuse.then_some(LinkFaultKind::Refuse);
         let expire = self.expires_us.map(LinkFaultKind::Expire);
@@ -117,7 +117,7 @@ pub enum LinkSelector {
 
 impl LinkSelector {
     /// The directions (from, to), in a lab with these nodes.
-    pub fn pairs<'a>(&self, nodes: impl Iterator<Item = &'a NodeName>) -> Vec<(LinkEnd, LinkEnd)> {
+    pub fn directed_pairs<'a>(&self, nodes: impl Iterator<Item = &'a NodeName>) -> Vec<(LinkEnd, LinkEnd)> {
         let both = |a: &LinkEnd, b: &LinkEnd| [(a.clone(), b.clone()), (b.clone(), a.clone())];
         match self {
             Self::Between(a, b) => both(a, b).to_vec(),
@@ -133,7 +133,7 @@ impl LinkSelector {
     /// Whether these are the same links, in a lab with these nodes.
     pub fn is_same_as<'a>(&self, other: &Self, nodes: impl Iterator<Item = &'a NodeName> + Clone) -> bool {
         let sorted = |which: &Self| {
-            let mut pairs = which.pairs(nodes.clone());
+            let mut pairs = which.directed_pairs(nodes.clone());
             pairs.sort();
             pairs
         };
@@ -141,12 +141,12 @@ impl LinkSelector {
     }
 
     /// Whether there are links between nodes among them, not only links of the clients.
-    pub fn is_between_nodes<'a>(&self, nodes: impl Iterator<Item = &'a NodeName>) -> bool {
-        self.pairs(nodes).iter().any(|(a, b)| a.node().is_some() && b.node().is_some())
+    pub fn includes_node_to_node_link<'a>(&self, nodes: impl Iterator<Item = &'a NodeName>) -> bool {
+        self.directed_pairs(nodes).iter().any(|(a, b)| a.node().is_some() && b.node().is_some())
     }
 
     /// The ends that are named.
-    pub fn ends(&self) -> Vec<&LinkEnd> {
+    pub fn named_ends(&self) -> Vec<&LinkEnd> {
         match self {
             Self::Between(a, b) | Self::Toward(a, b) => vec![a, b],
             Self::Across(left, right) => left.iter().chain(right).collect(),
@@ -224,12 +224,12 @@ impl Links {
     }
 
     /// The same between nodes.
-    pub fn between(&self, from: &NodeName, to: &NodeName) -> DirectionFaults {
+    pub fn faults_between_nodes(&self, from: &NodeName, to: &NodeName) -> DirectionFaults {
         self.direction_faults(&LinkEnd::Node(from.clone()), &LinkEnd::Node(to.clone()))
     }
 
     /// The faults of both directions: from `a` to `b`, and back.
-    pub fn both_directions(&self, a: &LinkEnd, b: &LinkEnd) -> [DirectionFaults; 2] {
+    pub fn faults_in_both_directions(&self, a: &LinkEnd, b: &LinkEnd) -> [DirectionFaults; 2] {
         [self.direction_faults(a, b), self.direction_faults(b, a)]
     }
 
@@ -240,7 +240,7 @@ impl Links {
 
     /// Whether the link between two ends has any fault in either direction.
     pub fn has_fault(&self, a: &LinkEnd, b: &LinkEnd) -> bool {
-        self.both_directions(a, b) != [DirectionFaults::default(); 2]
+        self.faults_in_both_directions(a, b) != [DirectionFaults::default(); 2]
     }
 
     /// Whether no link has a fault.
@@ -249,9 +249,9 @@ impl Links {
     }
 
     /// Adds a fault to each of these directions.
-    pub fn inject(&mut self, pairs: Vec<(LinkEnd, LinkEnd)>, inject: LinkFaultKind) {
+    pub fn inject(&mut self, pairs: Vec<(LinkEnd, LinkEnd)>, kind: LinkFaultKind) {
         for pair in pairs {
-            self.0.entry(pair).or_default().inject(inject);
+            self.0.entry(pair).or_default().inject(kind);
         }
     }
 
@@ -263,7 +263,7 @@ impl Links {
     }
 
     /// Removes the faults of a node that no longer exists.
-    pub fn forget(&mut self, node: &NodeName) {
+    pub fn remove_faults_of_node(&mut self, node: &NodeName) {
         self.0.retain(|(a, b), _| a.node() != Some(node) && b.node() != Some(node));
     }
 
@@ -273,7 +273,7 @@ impl Links {
     }
 
     /// The ends (of these nodes and the clients) that are cut off from every other, both ways.
-    pub fn isolated<'a>(&self, nodes: impl Iterator<Item = &'a NodeName>) -> Vec<LinkEnd> {
+    pub fn isolated_ends<'a>(&self, nodes: impl Iterator<Item = &'a NodeName>) -> Vec<LinkEnd> {
         let ends: Vec<LinkEnd> = nodes.map(|n| LinkEnd::Node(n.clone())).chain([LinkEnd::Client]).collect();
         let silent = |a: &LinkEnd, b: &LinkEnd| self.direction_faults(a, b).cut && self.direction_faults(b, a).cut;
         // With two ends each is cut off from the other: that is a cut link, not an isolated node.
@@ -285,7 +285,7 @@ impl Links {
     pub fn faults(&self) -> Vec<LinkFault> {
         let mut found = Vec::new();
         for ((from, to), lane) in &self.0 {
-            for kind in lane.kinds() {
+            for kind in lane.active_faults_worst_first() {
                 let both = self.direction_faults(to, from).has(kind);
                 if !both || from < to {
                     found.push(LinkFault { from: from.clone(), to: to.clone(), both, kind });
@@ -308,7 +308,7 @@ mod tests {
         let nodes: Vec<NodeName> = ["p", "s1", "s2"].map(|n| n.parse().unwrap()).into();
         let mut links = Links::default();
         for (which, fault_kind) in faults {
-            links.inject(which.parse::<LinkSelector>().unwrap().pairs(nodes.iter()), *fault_kind);
+            links.inject(which.parse::<LinkSelector>().unwrap().directed_pairs(nodes.iter()), *fault_kind);
         }
         links
     }
@@ -318,7 +318,7 @@ mod tests {
         let slow = LinkFaultKind::Slow(LinkDelay::new(80_000, 10_000).unwrap());
         let mut links = links_with(&[("p s1", slow), ("s1 p", LinkFaultKind::Cut), ("p -> s2", LinkFaultKind::Refuse)]);
         assert_eq!(
-            links.direction_faults(&end("s1"), &end("p")).kinds().collect::<Vec<_>>(),
+            links.direction_faults(&end("s1"), &end("p")).active_faults_worst_first().collect::<Vec<_>>(),
             [LinkFaultKind::Cut, slow]
         );
         let faults: Vec<_> =
@@ -330,20 +330,20 @@ mod tests {
             links.has_fault(&end("p"), &end("s1"))
                 && links.direction_faults(&end("p"), &end("s1")) == DirectionFaults::default()
         );
-        links.forget(&"p".parse().unwrap());
+        links.remove_faults_of_node(&"p".parse().unwrap());
         assert!(links.is_healthy());
     }
 
     #[test]
     fn isolated_node_is_cut_off_from_nodes_and_clients() {
         let nodes: Vec<NodeName> = ["p", "s1", "s2"].map(|n| n.parse().unwrap()).into();
-        let all = LinkSelector::Of(end("s1")).pairs(nodes.iter());
+        let all = LinkSelector::Of(end("s1")).directed_pairs(nodes.iter());
         assert_eq!(all.len(), 6);
         let mut links = Links::default();
         links.inject(all, LinkFaultKind::Cut);
-        assert_eq!(links.isolated(nodes.iter()), [end("s1")]);
+        assert_eq!(links.isolated_ends(nodes.iter()), [end("s1")]);
         links.heal(&[(LinkEnd::Client, end("s1"))]);
-        assert!(links.isolated(nodes.iter()).is_empty());
+        assert!(links.isolated_ends(nodes.iter()).is_empty());
         assert_eq!(links_with(&[("p | s1 s2", LinkFaultKind::Cut)]).faults().len(), 2);
     }
 

@@ -29,7 +29,7 @@ pub struct Regions {
 
 impl Regions {
     /// The map of a topology. Clients are where the topology says, else where the first primary of their group is.
-    pub fn of(topology: &Topology) -> Self {
+    pub fn from_topology(topology: &Topology) -> Self {
         let home = |group| topology.nodes.iter().find(|n| n.upstream.is_none() && n.group == group)?.region.clone();
         let placement = |plan: &NodePlan| {
             let clients = topology.clients.clone().or_else(|| home(plan.group.clone()))?;
@@ -42,7 +42,7 @@ impl Regions {
     }
 
     /// Puts a new node in the region of its upstream.
-    pub fn join(&mut self, node: &NodeName, upstream: &NodeName) {
+    pub fn place_with_upstream(&mut self, node: &NodeName, upstream: &NodeName) {
         if let Some(placement) = self.placements.get(upstream).cloned() {
             self.placements.insert(node.clone(), placement);
         }
@@ -63,12 +63,12 @@ impl Regions {
     }
 
     /// The region of the clients that write to a node.
-    pub fn clients(&self, node: &NodeName) -> Option<&RegionName> {
+    pub fn client_region(&self, node: &NodeName) -> Option<&RegionName> {
         self.placements.get(node).map(|placement| &placement.clients)
     }
 
     /// All regions that have nodes or clients, each once.
-    pub fn all(&self) -> Vec<&RegionName> {
+    pub fn region_names(&self) -> Vec<&RegionName> {
         let ends = self.placements.values().flat_map(|placement| [&placement.region, &placement.clients]);
         ends.collect::<BTreeSet<_>>().into_iter().collect()
     }
@@ -79,7 +79,7 @@ impl Regions {
     }
 
     /// All directions between a region and the others, including those of its clients.
-    pub fn crossing(&self, region: &RegionName) -> Directions {
+    pub fn directions_crossing(&self, region: &RegionName) -> Directions {
         let is_in = |at: &RegionName| at == region;
         let mut found = Vec::new();
         for (node, placement) in &self.placements {
@@ -94,10 +94,10 @@ impl Regions {
     }
 
     /// Regions that are cut off from all others, with the cut links. If the lab has only two, both are named.
-    pub fn cut_off(&self, links: &Links) -> Vec<(Vec<&RegionName>, Directions)> {
-        let all = self.all();
+    pub fn isolated_regions(&self, links: &Links) -> Vec<(Vec<&RegionName>, Directions)> {
+        let all = self.region_names();
         let named = all.chunks(if all.len() == 2 { 2 } else { 1 });
-        let each = named.map(|regions| (regions.to_vec(), self.crossing(regions[0])));
+        let each = named.map(|regions| (regions.to_vec(), self.directions_crossing(regions[0])));
         each.filter(|(_, lanes)| !lanes.is_empty() && lanes.iter().all(|(a, b)| links.direction_faults(a, b).cut))
             .collect()
     }
@@ -118,30 +118,37 @@ impl Regions {
     /// The round trip between two ends without any fault, in microseconds.
     pub fn round_trip_us(&self, a: &LinkEnd, b: &LinkEnd) -> u64 {
         match (a, b) {
-            (LinkEnd::Node(a), LinkEnd::Node(b)) => self.between_us(a, b),
-            (LinkEnd::Client, LinkEnd::Node(node)) | (LinkEnd::Node(node), LinkEnd::Client) => self.to_clients_us(node),
+            (LinkEnd::Node(a), LinkEnd::Node(b)) => self.node_round_trip_us(a, b),
+            (LinkEnd::Client, LinkEnd::Node(node)) | (LinkEnd::Node(node), LinkEnd::Client) => {
+                self.client_round_trip_us(node)
+            }
             (LinkEnd::Client, LinkEnd::Client) => 0,
         }
     }
 
     /// The same between two nodes.
-    pub fn between_us(&self, a: &NodeName, b: &NodeName) -> u64 {
-        self.region(a).zip(self.region(b)).map_or(0, |(a, b)| self.between_regions_us(a, b))
+    pub fn node_round_trip_us(&self, a: &NodeName, b: &NodeName) -> u64 {
+        self.region(a).zip(self.region(b)).map_or(0, |(a, b)| self.region_round_trip_us(a, b))
     }
 
     /// The same between a node and its clients.
-    pub fn to_clients_us(&self, node: &NodeName) -> u64 {
-        self.placements.get(node).map_or(0, |placement| self.between_regions_us(&placement.clients, &placement.region))
+    pub fn client_round_trip_us(&self, node: &NodeName) -> u64 {
+        self.placements
+            .get(node)
+            .map_or(0, |placement| self.region_round_trip_us(&placement.clients, &placement.region))
     }
 
     /// The same between two regions.
-    pub fn between_regions_us(&self, a: &RegionName, b: &RegionName) -> u64 {
+    pub fn region_round_trip_us(&self, a: &RegionName, b: &RegionName) -> u64 {
         self.distances.iter().find(|distance| distance.is_between(a, b)).map_or(0, |distance| distance.round_trip_us)
     }
 
     /// The longest round trip between a node and any other node or its clients, in microseconds.
-    pub fn farthest_us(&self, node: &NodeName) -> u64 {
-        self.placements.keys().map(|other| self.between_us(node, other)).fold(self.to_clients_us(node), u64::max)
+    pub fn longest_round_trip_us(&self, node: &NodeName) -> u64 {
+        self.placements
+            .keys()
+            .map(|other| self.node_round_trip_us(node, other))
+            .fold(self.client_round_trip_us(node), u64::max)
     }
 
     /// Adds the distance to the faults of one direction.
@@ -153,7 +160,7 @@ impl Regions {
     }
 
     /// The distance between two ends, if there is one.
-    pub fn away(&self, a: &LinkEnd, b: &LinkEnd) -> Option<RoundTrip> {
+    pub fn distance_between(&self, a: &LinkEnd, b: &LinkEnd) -> Option<RoundTrip> {
         Some(self.round_trip_us(a, b)).filter(|us| *us > 0).map(RoundTrip)
     }
 }
@@ -174,13 +181,13 @@ mod tests {
     use crate::model::network::links::LinkFaultKind;
 
     fn map() -> Regions {
-        let mut topology = Topology::primary_with(2);
+        let mut topology = Topology::primary_with_standbys(2);
         for (plan, region) in topology.nodes.iter_mut().zip(["eu", "eu", "us"]) {
             plan.region = Some(region.parse().unwrap());
         }
         let between = ["us", "eu"].map(|region| region.parse().unwrap());
         topology.distances = vec![Distance { between, round_trip_us: 80_000 }];
-        Regions::of(&topology)
+        Regions::from_topology(&topology)
     }
 
     fn round_trips(map: &Regions, ends: &[(&str, &str)]) -> Vec<u64> {
@@ -192,10 +199,10 @@ mod tests {
         let mut map = map();
         let ends = [("p", "s1"), ("p", "s2"), ("s2", "p"), ("client", "p"), ("s2", "client"), ("p", "s3")];
         assert_eq!(round_trips(&map, &ends), [0, 80_000, 80_000, 0, 80_000, 0]);
-        map.join(&"s3".parse().unwrap(), &"s2".parse().unwrap());
+        map.place_with_upstream(&"s3".parse().unwrap(), &"s2".parse().unwrap());
         assert_eq!(round_trips(&map, &ends[5..]), [80_000]);
-        assert_eq!(map.farthest_us(&"s1".parse().unwrap()), 80_000);
-        assert_eq!(map.away(&LinkEnd::Client, &"s2".parse().unwrap()).unwrap().to_string(), "80ms away");
+        assert_eq!(map.longest_round_trip_us(&"s1".parse().unwrap()), 80_000);
+        assert_eq!(map.distance_between(&LinkEnd::Client, &"s2".parse().unwrap()).unwrap().to_string(), "80ms away");
         map.forget(&"s3".parse().unwrap());
         assert_eq!(round_trips(&map, &ends[5..]), [0]);
     }
@@ -204,10 +211,11 @@ mod tests {
     fn region_includes_its_nodes_and_clients() {
         let map = map();
         let region = |text: &str| text.parse::<RegionName>().unwrap();
-        assert_eq!(map.all(), [&region("eu"), &region("us")]);
+        assert_eq!(map.region_names(), [&region("eu"), &region("us")]);
         let eu = region("eu");
         assert_eq!(map.nodes_in(&eu).map(NodeName::as_str).collect::<Vec<_>>(), ["p", "s1"]);
-        let ends: Vec<String> = map.crossing(&region("us")).iter().map(|(a, b)| format!("{a}-{b}")).collect();
+        let ends: Vec<String> =
+            map.directions_crossing(&region("us")).iter().map(|(a, b)| format!("{a}-{b}")).collect();
         assert_eq!(ends, ["p-s2", "s1-s2", "s2-p", "s2-s1", "s2-client", "client-s2"]);
     }
 

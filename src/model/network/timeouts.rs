@@ -32,15 +32,15 @@ impl TimeoutCountdown {
 
 impl Group {
     /// The standbys that can show whether this primary is cut off. With a forked history or a lost slot one gets nothing anyway.
-    pub fn witnesses(&self, primary: &NodeName) -> Vec<NodeName> {
+    pub fn standbys_able_to_stream(&self, primary: &NodeName) -> Vec<NodeName> {
         let can_show = |n: &&Node| !n.reported.forked && !self.slot_of(n).is_some_and(|s| s.is_lost());
         self.standbys_of(primary).filter(can_show).map(|n| n.name.clone()).collect()
     }
 }
 
 impl Model<'_> {
-    /// All running timeouts of links, the soonest first. The failure detector has its own probes and timeout ([`Model::fails_over_in`]).
-    pub fn countdowns(self) -> Vec<TimeoutCountdown> {
+    /// All running timeouts of links, the soonest first. The failure detector has its own probes and timeout ([`Model::ms_until_failover`]).
+    pub fn link_timeout_countdowns(self) -> Vec<TimeoutCountdown> {
         let both = |standby| [self.sender_countdown(standby), self.receiver_countdown(standby)];
         let mut all: Vec<TimeoutCountdown> = self.nodes.iter().flat_map(both).flatten().collect();
         all.sort_by_key(|c| c.left_ms().unwrap_or(u64::MAX));
@@ -50,7 +50,7 @@ impl Model<'_> {
     /// The countdown of an upstream that hears nothing from this standby. At its end the WAL sender ends, and only then
     /// does its row leave `pg_stat_replication`.
     pub fn sender_countdown(self, standby: &Node) -> Option<TimeoutCountdown> {
-        let upstream = self.upstream_of(standby).filter(|u| u.answers())?;
+        let upstream = self.upstream_of(standby).filter(|u| u.is_responding())?;
         let sample = upstream.sample.as_ref()?;
         let age_us = self.sender_of(upstream, standby).row()?.reply_age_us?;
         let [down, back] = self.link_faults(upstream, standby);
@@ -63,13 +63,13 @@ impl Model<'_> {
             on: standby.name.clone(),
             setting: "wal_sender_timeout",
             timeout_ms: sample.settings.wal_sender_timeout_ms,
-            silent_ms: self.age_ms(age_us, upstream),
+            silent_ms: self.current_age_ms(age_us, upstream),
         })
     }
 
     /// The countdown of this standby while it hears nothing from its upstream. At its end the WAL receiver ends, and a new one connects.
     pub fn receiver_countdown(self, standby: &Node) -> Option<TimeoutCountdown> {
-        let sample = standby.sample.as_ref().filter(|_| standby.answers())?;
+        let sample = standby.sample.as_ref().filter(|_| standby.is_responding())?;
         let age_us = sample.receiver.as_ref().filter(|r| r.status == Stream::Streaming)?.last_msg_age_us?;
         let upstream = self.upstream_of(standby)?;
         let timeout_ms = sample.settings.wal_receiver_timeout_ms;
@@ -79,14 +79,14 @@ impl Model<'_> {
             on: upstream.name.clone(),
             setting: "wal_receiver_timeout",
             timeout_ms,
-            silent_ms: self.age_ms(age_us, standby),
+            silent_ms: self.current_age_ms(age_us, standby),
         })
     }
 
     /// How long a WAL receiver's silence means nothing: a moment where the heartbeat arrives or the lab knows of a fault; else half of its
     /// timeout, when the receiver itself asks for a reply (manual, "Standby Servers").
     fn receiver_grace_us(self, standby: &Node, upstream: &Node, timeout_ms: u64) -> i64 {
-        let cut = self.shared.links.between(&upstream.name, &standby.name).cut;
+        let cut = self.shared.links.faults_between_nodes(&upstream.name, &standby.name).cut;
         if cut || upstream.is_frozen() || upstream.is_down() || self.has_heartbeat(upstream) {
             SILENT_US
         } else {
@@ -94,13 +94,13 @@ impl Model<'_> {
         }
     }
 
-    fn age_ms(self, age_us: i64, reported_by: &Node) -> u64 {
+    fn current_age_ms(self, age_us: i64, reported_by: &Node) -> u64 {
         let sampled_at = reported_by.seen.unwrap_or(self.shared.now);
         age_us.max(0).unsigned_abs() / 1_000 + self.shared.now.ms_since(sampled_at)
     }
 
     /// Milliseconds until a server notices this fault; None if it was noticed already or never will be.
-    pub fn noticed_in(self, fault: &Fault) -> Option<u64> {
+    pub fn ms_until_fault_noticed(self, fault: &Fault) -> Option<u64> {
         let about = |c: &TimeoutCountdown| match fault {
             Fault::Link(LinkFault { from, to, kind: LinkFaultKind::Cut, .. }) => {
                 [[from.node(), to.node()], [to.node(), from.node()]].contains(&[Some(&c.by), Some(&c.on)])
@@ -116,20 +116,20 @@ impl Model<'_> {
                 false
             }
         };
-        self.countdowns().iter().filter(|c| about(c)).find_map(TimeoutCountdown::left_ms)
+        self.link_timeout_countdowns().iter().filter(|c| about(c)).find_map(TimeoutCountdown::left_ms)
     }
 
     /// Milliseconds until the failure detector declares the primary dead, and why it will.
-    pub fn fails_over_in(self) -> Option<(FailoverCause, u64)> {
-        let primary = self.primary.as_ref().filter(|_| self.handover().is_none())?;
-        self.detector.time_to_detection(self.shared.now, primary, &self.witnesses(primary))
+    pub fn ms_until_failover(self) -> Option<(FailoverCause, u64)> {
+        let primary = self.primary.as_ref().filter(|_| self.active_handover().is_none())?;
+        self.detector.time_to_detection(self.shared.now, primary, &self.standbys_able_to_stream(primary))
     }
 
     /// When the clients' server gives up on the silent standby that commits wait for.
-    pub fn gives_up_in(self) -> Option<TimeoutCountdown> {
+    pub fn sync_standby_countdown(self) -> Option<TimeoutCountdown> {
         let needs = self.required_standbys();
-        let standbys = self.nodes.iter().filter(|n| n.upstream.as_ref() == self.serving());
-        let waited = standbys.filter(|n| needs.names(n.name.as_str()));
+        let standbys = self.nodes.iter().filter(|n| n.upstream.as_ref() == self.write_target_name());
+        let waited = standbys.filter(|n| needs.includes_standby(n.name.as_str()));
         waited.filter_map(|n| self.sender_countdown(n)).find(|c| c.timeout_ms > 0)
     }
 }
@@ -208,14 +208,14 @@ mod tests {
     }
 
     fn left(model: Model) -> Vec<String> {
-        model.countdowns().iter().map(|c| format!("{}>{} {:?}", c.by, c.on, c.left_ms())).collect()
+        model.link_timeout_countdowns().iter().map(|c| format!("{}>{} {:?}", c.by, c.on, c.left_ms())).collect()
     }
 
     #[test]
     fn each_side_counts_from_its_last_received_message() {
-        assert_eq!(left(model(40, 40).first()), [""; 0]);
-        assert_eq!(left(model(1_900, 1_500).first()), ["s1>p Some(2400)", "p>s1 Some(3000)"]);
-        assert_eq!(left(model(9_000, 40).first()), ["p>s1 Some(0)"], "it is over, but not yet seen to be");
+        assert_eq!(left(model(40, 40).first_group()), [""; 0]);
+        assert_eq!(left(model(1_900, 1_500).first_group()), ["s1>p Some(2400)", "p>s1 Some(3000)"]);
+        assert_eq!(left(model(9_000, 40).first_group()), ["p>s1 Some(0)"], "it is over, but not yet seen to be");
     }
 
     /// With one direction cut, the side that still receives messages has no countdown.
@@ -225,7 +225,7 @@ mod tests {
             let mut model = model(reply_age_ms, message_age_ms);
             let ends = [from, to].map(|i| LinkEnd::Node(model.groups[0].nodes[i].name.clone()));
             model.shared.links.inject(vec![ends.into()], LinkFaultKind::Cut);
-            left(model.first())
+            left(model.first_group())
         };
         assert_eq!(cut(0, 1, (1_900, 1_900)), ["s1>p Some(2000)"]);
         assert_eq!(cut(1, 0, (1_900, 40)), ["p>s1 Some(3000)"]);
@@ -235,30 +235,33 @@ mod tests {
     fn zero_timeout_never_expires() {
         let mut model = model(1_900, 40);
         model.groups[0].nodes[0].sample.as_mut().unwrap().settings.wal_sender_timeout_ms = 0;
-        assert_eq!(left(model.first()), ["p>s1 None"]);
-        assert_eq!(model.first().gives_up_in(), None);
+        assert_eq!(left(model.first_group()), ["p>s1 None"]);
+        assert_eq!(model.first_group().sync_standby_countdown(), None);
     }
 
     #[test]
     fn frozen_nodes_have_no_countdown() {
         let mut model = model(1_900, 1_900);
         model.groups[0].nodes[1].state = NodeState::Frozen;
-        assert_eq!(left(model.first()), ["p>s1 Some(3000)"]);
-        assert_eq!(model.first().noticed_in(&Fault::Frozen("s1".parse().unwrap())), Some(3_000));
+        assert_eq!(left(model.first_group()), ["p>s1 Some(3000)"]);
+        assert_eq!(model.first_group().ms_until_fault_noticed(&Fault::Frozen("s1".parse().unwrap())), Some(3_000));
         model.groups[0].nodes[0].state = NodeState::Frozen;
-        assert_eq!(left(model.first()), [""; 0]);
+        assert_eq!(left(model.first_group()), [""; 0]);
     }
 
     #[test]
     fn without_heartbeat_only_a_known_fault_starts_a_countdown() {
         let mut model = model(1_900, 1_900);
         model.groups[0].heartbeat = false;
-        assert_eq!(left(model.first()), [""; 0]);
+        assert_eq!(left(model.first_group()), [""; 0]);
         let (p, s1) = (model.groups[0].nodes[0].name.clone(), model.groups[0].nodes[1].name.clone());
         let (p, s1) = (LinkEnd::Node(p), LinkEnd::Node(s1));
-        model.shared.links.inject(LinkSelector::Between(p.clone(), s1.clone()).pairs([].iter()), LinkFaultKind::Cut);
-        assert_eq!(left(model.first()), ["s1>p Some(2000)", "p>s1 Some(3000)"]);
+        model
+            .shared
+            .links
+            .inject(LinkSelector::Between(p.clone(), s1.clone()).directed_pairs([].iter()), LinkFaultKind::Cut);
+        assert_eq!(left(model.first_group()), ["s1>p Some(2000)", "p>s1 Some(3000)"]);
         let cut = LinkFault { from: p, to: s1, both: true, kind: LinkFaultKind::Cut };
-        assert_eq!(model.first().noticed_in(&Fault::Link(cut)), Some(2_000));
+        assert_eq!(model.first_group().ms_until_fault_noticed(&Fault::Link(cut)), Some(2_000));
     }
 }

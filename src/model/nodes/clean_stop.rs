@@ -12,9 +12,9 @@ const SLOW_STOP_MS: u64 = 1_500;
 
 /// Reports which standbys and subscribers a slow shutdown waits for.
 pub fn explain_slow_stops(model: &mut ModelMut) {
-    let slow = model.shared.ops.iter().find_map(|(id, op)| Some((*id, slow_shutdown(model.view(), op)?)));
+    let slow = model.shared.ops.iter().find_map(|(id, op)| Some((*id, node_slow_to_shut_down(model.view(), op)?)));
     let Some((id, node)) = slow else { return };
-    let reasons = slow_receivers(model.view(), &node);
+    let reasons = slow_receiver_reasons(model.view(), &node);
     model.shared.ops.entry(id).and_modify(|op| op.explained = true);
     if reasons.is_empty() {
         return;
@@ -28,18 +28,19 @@ pub fn explain_slow_stops(model: &mut ModelMut) {
     model.log(Actor::Lab, Tone::Warn, text);
 }
 
-fn slow_shutdown(model: Model, op: &Op) -> Option<NodeName> {
+fn node_slow_to_shut_down(model: Model, op: &Op) -> Option<NodeName> {
     let command = op.command.as_ref().filter(|_| !op.deferred && !op.explained && op.group == model.number)?;
-    let is_clean =
-        |n: &Node| [PowerAction::Stop, PowerAction::Restart].map(|power| power.of(n.name.clone())).contains(command);
+    let is_clean = |n: &Node| {
+        [PowerAction::Stop, PowerAction::Restart].map(|power| power.command_for(n.name.clone())).contains(command)
+    };
     let moves = command.facts().primary_effect == PrimaryEffect::Changes;
     let node = model.nodes.iter().find(|n| is_clean(n) || (moves && model.primary.as_ref() == Some(&n.name)))?;
     let lasts = model.shared.now.ms_since(op.since) >= SLOW_STOP_MS;
-    (lasts && node.runs() && !node.answers()).then(|| node.name.clone())
+    (lasts && node.is_running() && !node.is_responding()).then(|| node.name.clone())
 }
 
 /// Why standbys and subscribers are slow to confirm WAL, and whether that is a fault.
-fn slow_receivers(model: Model, node: &NodeName) -> Vec<(String, bool)> {
+fn slow_receiver_reasons(model: Model, node: &NodeName) -> Vec<(String, bool)> {
     let here = LinkEnd::Node(node.clone());
     let standbys = model.nodes.iter().filter(|n| n.follows(node) && !n.is_primary()).map(|n| &n.name);
     let subscriptions = model.shared.subscription_status.iter().filter(|status| status.publisher == *node);
@@ -48,10 +49,10 @@ fn slow_receivers(model: Model, node: &NodeName) -> Vec<(String, bool)> {
         if model.node(name).is_some_and(Node::is_frozen) {
             Some((format!("node {name} is frozen"), true))
         } else if model.shared.links.has_fault(&here, &there) {
-            let fault = if model.is_cut(node, name) { "cut" } else { "slow" };
+            let fault = if model.is_link_cut(node, name) { "cut" } else { "slow" };
             Some((format!("the link to {name} is {fault}"), true))
         } else {
-            model.shared.regions.away(&here, &there).map(|away| (format!("node {name} is {away}"), false))
+            model.shared.regions.distance_between(&here, &there).map(|away| (format!("node {name} is {away}"), false))
         }
     };
     standbys.chain(subscriptions.map(|status| &status.subscriber)).filter_map(why).collect()

@@ -1,6 +1,6 @@
 //! Stops the writer while the disk of the nodes' data is nearly full.
 
-use crate::model::basics::text::size;
+use crate::model::basics::text::format_bytes;
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::Effect;
 use crate::model::nodes::sample::LogLine;
@@ -14,14 +14,14 @@ const RESUME_PERCENT: u64 = 110;
 const MIN_FREE_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Records the free bytes, and stops or resumes the writer.
-pub fn record_free_space(lab: &mut Lab, free: Option<u64>) -> Vec<Effect> {
-    lab.shared.disk_free = free;
-    if free.is_some_and(|free| free >= MIN_FREE_BYTES) {
+pub fn record_free_space(lab: &mut Lab, free_bytes: Option<u64>) -> Vec<Effect> {
+    lab.shared.disk_free = free_bytes;
+    if free_bytes.is_some_and(|free| free >= MIN_FREE_BYTES) {
         lab.groups.iter_mut().flat_map(|group| &mut group.nodes).for_each(|node| node.reported.disk_full = false);
     }
     // Free space that can't be seen changes nothing.
-    let Some(free) = free.filter(|_| lab.shared.disk_floor > 0) else { return Vec::new() };
-    let (left, floor) = (size(free), size(lab.shared.disk_floor));
+    let Some(free) = free_bytes.filter(|_| lab.shared.disk_floor > 0) else { return Vec::new() };
+    let (left, floor) = (format_bytes(free), format_bytes(lab.shared.disk_floor));
     if !lab.shared.disk_low && free < lab.shared.disk_floor {
         lab.shared.disk_low = true;
         let text = format!(
@@ -65,8 +65,8 @@ pub fn report_full_disk(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]
 }
 
 /// While the disk is low the writer writes nothing, not even bursts. Its plan stays as it is, and applies again later.
-pub fn hold_writer(lab: &Lab, effects: &mut [Effect]) {
-    for (_, plan) in effects.iter_mut().filter_map(client_limit::writer_plan) {
+pub fn pause_writer_if_disk_low(lab: &Lab, effects: &mut [Effect]) {
+    for (_, plan) in effects.iter_mut().filter_map(client_limit::writer_plan_in_effect) {
         plan.held |= lab.shared.disk_low;
     }
 }

@@ -36,16 +36,16 @@ impl fmt::Display for SettingTooLow {
 
 impl Topology {
     /// The topology's settings that are too low for it.
-    pub fn too_low(&self) -> Vec<SettingTooLow> {
+    pub fn too_low_settings(&self) -> Vec<SettingTooLow> {
         let validate = |(name, value): (&String, &String)| {
             let (setting, value) = (name.to_ascii_lowercase(), value.trim().parse().ok()?);
-            let (least, why) = self.minimum_for(&setting)?;
+            let (least, why) = self.setting_minimum_and_reason(&setting)?;
             (value < least).then_some(SettingTooLow { setting, value, minimum: least, why })
         };
         self.settings.iter().filter_map(validate).collect()
     }
 
-    fn minimum_for(&self, setting: &str) -> Option<(u64, String)> {
+    fn setting_minimum_and_reason(&self, setting: &str) -> Option<(u64, String)> {
         let has_standbys = self.nodes.iter().any(|node| node.upstream.is_some());
         let at_start = INITIAL_LIMITS.iter().find(|(name, _)| *name == setting).filter(|_| has_standbys);
         if let Some((_, least)) = at_start {
@@ -56,12 +56,12 @@ impl Topology {
         if setting == "max_connections" {
             return Some((SESSIONS, "replab and its writers connect, too".to_owned()));
         }
-        let (_, least) = self.needs().into_iter().find(|(name, _)| *name == setting)?;
+        let (_, least) = self.required_limits().into_iter().find(|(name, _)| *name == setting)?;
         Some((least, "each standby and each subscription takes one".to_owned()))
     }
 
     /// What the busiest server needs of each limit: any server of a group may become its primary.
-    pub fn needs(&self) -> [(&'static str, u64); 5] {
+    pub fn required_limits(&self) -> [(&'static str, u64); 5] {
         let (mut readers, mut sources) = (0, 0);
         for group in self.groups() {
             let standbys = self.nodes.iter().filter(|node| node.group == group).count() - 1;
@@ -87,20 +87,20 @@ mod tests {
 
     fn diagnostics(topology: Topology, settings: &[(&str, &str)]) -> Vec<String> {
         let settings = settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        Topology { settings, ..topology }.too_low().iter().map(ToString::to_string).collect()
+        Topology { settings, ..topology }.too_low_settings().iter().map(ToString::to_string).collect()
     }
 
     #[test]
     fn too_low_settings_are_reported() {
         let low = [("max_connections", "100"), ("Max_Wal_Senders", "10"), ("work_mem", "1")];
-        let of_standbys = diagnostics(Topology::primary_with(2), &low);
+        let of_standbys = diagnostics(Topology::primary_with_standbys(2), &low);
         assert_eq!(of_standbys.len(), 2, "{of_standbys:?}");
         assert!(
             of_standbys[1].starts_with("`max_connections` must be at least 150 here, not 100: "),
             "{of_standbys:?}"
         );
-        assert_eq!(diagnostics(Topology::primary_with(0), &low), [""; 0], "no standbys");
-        assert_eq!(diagnostics(Topology::primary_with(0), &[("max_connections", "5")]).len(), 1);
+        assert_eq!(diagnostics(Topology::primary_with_standbys(0), &low), [""; 0], "no standbys");
+        assert_eq!(diagnostics(Topology::primary_with_standbys(0), &[("max_connections", "5")]).len(), 1);
         let mesh = |settings: &[(&str, &str)]| diagnostics(Topology::with_primaries(12, 0), settings);
         let enough = [(ORIGINS, "11"), ("max_worker_processes", "12"), ("max_replication_slots", "11")];
         assert_eq!(mesh(&enough), [""; 0]);

@@ -124,12 +124,12 @@ impl Node {
     }
 
     /// Whether it runs and the last sample succeeded, so that what is known of it is fresh.
-    pub fn answers(&self) -> bool {
+    pub fn is_responding(&self) -> bool {
         self.sample.is_some() && self.unreachable.is_none() && self.state == NodeState::Running
     }
 
     /// Whether its container or processes run; PostgreSQL in it may not answer.
-    pub fn runs(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         self.state == NodeState::Running
     }
 
@@ -154,7 +154,7 @@ impl Node {
 
     /// Whether it answers as a primary now.
     pub fn accepts_writes(&self) -> bool {
-        self.answers() && self.is_primary_now()
+        self.is_responding() && self.is_primary_now()
     }
 
     /// Whether it is configured to follow this node.
@@ -163,7 +163,7 @@ impl Node {
     }
 
     /// `synchronous_standby_names` in its last sample.
-    pub fn rule_text(&self) -> Option<&str> {
+    pub fn sync_rule_text(&self) -> Option<&str> {
         Some(&self.sample.as_ref()?.settings.synchronous_standby_names)
     }
 

@@ -213,8 +213,8 @@ pub struct SubscriptionRow {
 
 impl SubscriptionRow {
     /// How many conflicts of these kinds happened.
-    pub fn counted(&self, kinds: &[&str]) -> u64 {
-        kinds.iter().filter_map(|kind| self.conflicts.get(*kind)).sum()
+    pub fn conflict_count(&self, conflict_kinds: &[&str]) -> u64 {
+        conflict_kinds.iter().filter_map(|kind| self.conflicts.get(*kind)).sum()
     }
 }
 

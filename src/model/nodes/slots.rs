@@ -24,7 +24,7 @@ impl Slot {
     }
 
     /// Bytes of WAL that it keeps; None if it keeps none or is lost.
-    pub fn kept(&self) -> Option<u64> {
+    pub fn retained_wal_bytes(&self) -> Option<u64> {
         self.row.kept_bytes.map(|b| b.max(0).unsigned_abs()).filter(|_| !self.is_lost())
     }
 }
@@ -47,7 +47,7 @@ fn slots_on(node: &Node) -> impl Iterator<Item = Slot> {
             on: node.name.clone(),
             row: row.clone(),
             limit: sample.settings.max_slot_wal_keep_bytes,
-            fresh: node.answers(),
+            fresh: node.is_responding(),
         })
     })
 }

@@ -22,13 +22,13 @@ impl Lab {
     /// A former primary counts as a standby of the new one, as it will be after its return.
     pub fn snapshot(&self) -> ClusterSnapshot {
         let topology = Topology {
-            nodes: upstreams_first(self.iter().flat_map(plans).collect()),
+            nodes: sort_upstreams_first(self.iter().flat_map(current_node_plans).collect()),
             subscriptions: self.shared.subscriptions.clone(),
             distances: self.shared.regions.distances().cloned().collect(),
             ..self.shared.topology.clone()
         };
         let rule = |group: Model| {
-            let names = group.rule_text().filter(|names| !names.is_empty())?;
+            let names = group.sync_rule_text().filter(|names| !names.is_empty())?;
             Some((group.primary.clone()?, names.to_owned()))
         };
         let changed = self.groups.iter().flat_map(|group| &group.nodes).filter(|node| !node.changed.is_empty());
@@ -44,11 +44,12 @@ impl Lab {
         let mut parts = Vec::new();
         for group in self.iter() {
             for node in &group.nodes {
-                let standbys = group.nodes.iter().filter(|n| n.follows(&node.name)).map(|n| node_text(group, n));
+                let standbys =
+                    group.nodes.iter().filter(|n| n.follows(&node.name)).map(|n| node_name_with_state(group, n));
                 match joined(standbys, ", ").as_str() {
                     "" if node.upstream.is_some() => {}
-                    "" => parts.push(node_text(group, node)),
-                    standbys => parts.push(format!("{} → {standbys}", node_text(group, node))),
+                    "" => parts.push(node_name_with_state(group, node)),
+                    standbys => parts.push(format!("{} → {standbys}", node_name_with_state(group, node))),
                 }
             }
         }
@@ -61,7 +62,7 @@ impl Lab {
     }
 }
 
-fn node_text(group: Model, node: &Node) -> String {
+fn node_name_with_state(group: Model, node: &Node) -> String {
     let name = &node.name;
     if node.is_frozen() {
         format!("{name} (frozen)")
@@ -74,7 +75,7 @@ fn node_text(group: Model, node: &Node) -> String {
     }
 }
 
-fn plans(group: Model) -> Vec<NodePlan> {
+fn current_node_plans(group: Model) -> Vec<NodePlan> {
     let primary = group.primary.as_ref();
     let plan = |node: &Node| NodePlan {
         name: node.name.clone(),
@@ -90,7 +91,7 @@ fn plans(group: Model) -> Vec<NodePlan> {
     group.nodes.iter().filter(is_copy).map(plan).collect()
 }
 
-fn upstreams_first(mut rest: Vec<NodePlan>) -> Vec<NodePlan> {
+fn sort_upstreams_first(mut rest: Vec<NodePlan>) -> Vec<NodePlan> {
     let mut nodes: Vec<NodePlan> = Vec::new();
     loop {
         let is_ready =

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::Origin;
+use crate::model::commands::CommandOrigin;
 use crate::model::nodes::sql_result::{SessionState, SqlResult};
 use crate::model::{Lab, NodeName, OpId, Shared};
 
@@ -12,7 +12,7 @@ pub struct SqlSessionStatus {
     /// The node that it is on.
     pub node: NodeName,
     /// Where the command came from that opened it.
-    pub origin: Origin,
+    pub origin: CommandOrigin,
     /// The operation that runs in it.
     pub op: Option<OpId>,
     /// The result of its last statement.
@@ -24,7 +24,7 @@ pub struct SqlSessionStatus {
 
 impl SqlSessionStatus {
     /// "running" during a statement, else its state between statements.
-    pub fn word(&self) -> &'static str {
+    pub fn state_label(&self) -> &'static str {
         if self.op.is_some() { "running" } else { self.state.word() }
     }
 
@@ -44,7 +44,13 @@ impl Shared {
     }
 
     /// Records the start of a statement, opening the session if necessary.
-    pub(in crate::model) fn statement_started(&mut self, name: &NodeName, node: &NodeName, op: OpId, origin: Origin) {
+    pub(in crate::model) fn statement_started(
+        &mut self,
+        name: &NodeName,
+        node: &NodeName,
+        op: OpId,
+        origin: CommandOrigin,
+    ) {
         let fresh = SqlSessionStatus { node: node.clone(), origin, op: None, result: None, state: SessionState::Idle };
         let session = self.sessions.entry(name.clone()).or_insert_with(|| fresh.clone());
         if session.state == SessionState::Closed {
@@ -77,7 +83,7 @@ impl Shared {
 
     /// Marks the lesson's sessions as closed, and returns whether any was open.
     pub(in crate::model) fn close_lesson_sessions(&mut self) -> bool {
-        let open = |s: &&mut SqlSessionStatus| s.origin == Origin::Script && s.is_open();
+        let open = |s: &&mut SqlSessionStatus| s.origin == CommandOrigin::Script && s.is_open();
         let mut any = false;
         for session in self.sessions.values_mut().filter(open) {
             session.state = SessionState::Closed;

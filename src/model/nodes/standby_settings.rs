@@ -54,10 +54,10 @@ impl Shortfall {
 
     /// Whether a sample shows that the problem is over: the setting was raised, or the node is a primary now.
     pub(in crate::model) fn is_resolved(&self, sample: &Sample) -> bool {
-        sample.role == Role::Primary || self.of(sample).is_some_and(|has| has >= self.needed)
+        sample.role == Role::Primary || self.setting_value_in(sample).is_some_and(|has| has >= self.needed)
     }
 
-    fn of(&self, sample: &Sample) -> Option<u64> {
+    fn setting_value_in(&self, sample: &Sample) -> Option<u64> {
         let at = AT_LEAST.iter().position(|name| *name == self.setting)?;
         sample.limits.map(|limits| limits[at])
     }
@@ -87,9 +87,9 @@ impl PauseReason {
 impl Group {
     /// Why replay is paused on a node; None if it isn't. The log decides. Without a line there, a pause that came while a setting was too
     /// low is PostgreSQL's, and one that was there before is the user's.
-    pub fn pause_of(&self, node: &Node) -> Option<PauseReason> {
+    pub fn replay_pause_reason(&self, node: &Node) -> Option<PauseReason> {
         node.sample.as_ref().filter(|s| s.replay_paused)?;
-        let seen = || self.too_low(node).into_iter().next().filter(|_| !node.paused_by_user);
+        let seen = || self.sampled_setting_shortfalls(node).into_iter().next().filter(|_| !node.paused_by_user);
         Some(match node.shortfall.clone().or_else(seen) {
             Some(shortfall) => PauseReason::Postgres(shortfall),
             None if node.paused_by_user => PauseReason::User,
@@ -98,8 +98,8 @@ impl Group {
     }
 
     /// All settings of a standby that are too low, by the last samples of both servers and by its log.
-    pub fn shortfalls(&self, node: &Node) -> Vec<Shortfall> {
-        let mut found = self.too_low(node);
+    pub fn setting_shortfalls(&self, node: &Node) -> Vec<Shortfall> {
+        let mut found = self.sampled_setting_shortfalls(node);
         if let Some(logged) = &node.shortfall {
             match found.iter_mut().find(|s| s.setting == logged.setting) {
                 Some(seen) if seen.needed >= logged.needed => {}
@@ -110,7 +110,7 @@ impl Group {
         found
     }
 
-    fn too_low(&self, node: &Node) -> Vec<Shortfall> {
+    fn sampled_setting_shortfalls(&self, node: &Node) -> Vec<Shortfall> {
         let limits = |node: &Node| node.sample.as_ref().and_then(|s| s.limits);
         let from = self.source_of(node);
         let Some((own, needed)) = limits(node).zip(from.and_then(limits)) else { return Vec::new() };
@@ -124,7 +124,7 @@ impl Group {
     /// The primary whose value a standby's log has just named: the one that it follows, unless that has another value and a former primary
     /// has this one. The replayed WAL may be older than the last failover.
     pub(in crate::model) fn source_of_value(&self, node: &Node, low: &Shortfall) -> Option<NodeName> {
-        let has = |n: &Node| n.sample.as_ref().and_then(|s| low.of(s)).map(|has| has == low.needed);
+        let has = |n: &Node| n.sample.as_ref().and_then(|s| low.setting_value_in(s)).map(|has| has == low.needed);
         let from = self.source_of(node);
         let was_primary = |n: &&Node| n.name != node.name && self.timelines.iter().any(|t| t.node == n.name);
         let other = || self.nodes.iter().filter(was_primary).find(|n| has(n) == Some(true));
@@ -145,8 +145,8 @@ impl Group {
     }
 
     /// Why PostgreSQL paused replay on a standby, if it did: "max_connections 150 < 300 on p".
-    pub fn stopped_by(&self, name: &NodeName) -> Option<String> {
-        match self.pause_of(self.node(name)?)? {
+    pub fn describe_pausing_shortfall(&self, name: &NodeName) -> Option<String> {
+        match self.replay_pause_reason(self.node(name)?)? {
             PauseReason::Postgres(shortfall) => Some(shortfall.to_string()),
             PauseReason::User | PauseReason::Unknown => None,
         }

@@ -25,13 +25,14 @@ pub struct Topology {
 
 impl Topology {
     /// The usual topology: primary p with standbys s1 to sN.
-    pub fn primary_with(standbys: u32) -> Self {
+    pub fn primary_with_standbys(standbys: u32) -> Self {
         Self { nodes: primary_and_standbys("p", "s", standbys as usize, None), ..Self::default() }
     }
 
     /// Groups a, b, c and so on, each with so many standbys. Every group subscribes to all others.
     pub fn with_primaries(count: usize, standbys: usize) -> Self {
-        let groups: Vec<GroupName> = ('a'..='z').take(count).map(|letter| name(&letter.to_string())).collect();
+        let groups: Vec<GroupName> =
+            ('a'..='z').take(count).map(|letter| valid_node_name(&letter.to_string())).collect();
         let mut topology = Self::default();
         for to in &groups {
             topology.nodes.extend(primary_and_standbys(to.as_str(), to.as_str(), standbys, Some(to)));
@@ -43,7 +44,7 @@ impl Topology {
     }
 
     /// The oldest major version that works, if not any: 16 brought `origin = none`, and applies changes with the rights of the table's owner.
-    pub fn min_version(&self) -> Option<u32> {
+    pub fn min_postgres_major(&self) -> Option<u32> {
         (!self.subscriptions.is_empty()).then_some(16)
     }
 
@@ -80,13 +81,19 @@ impl Topology {
 }
 
 /// A primary, and standbys whose names are `prefix` and a number.
-fn primary_and_standbys(primary: &str, prefix: &str, standbys: usize, group: Option<&GroupName>) -> Vec<NodePlan> {
-    let plan = |text: &str, upstream| NodePlan { name: name(text), upstream, group: group.cloned(), region: None };
-    let standbys = (1..=standbys).map(|n| plan(&format!("{prefix}{n}"), Some(name(primary))));
+fn primary_and_standbys(
+    primary: &str,
+    standby_prefix: &str,
+    standbys: usize,
+    group: Option<&GroupName>,
+) -> Vec<NodePlan> {
+    let plan =
+        |text: &str, upstream| NodePlan { name: valid_node_name(text), upstream, group: group.cloned(), region: None };
+    let standbys = (1..=standbys).map(|n| plan(&format!("{standby_prefix}{n}"), Some(valid_node_name(primary))));
     std::iter::once(plan(primary, None)).chain(standbys).collect()
 }
 
-fn name(text: &str) -> NodeName {
+fn valid_node_name(text: &str) -> NodeName {
     text.parse().unwrap_or_else(|_| unreachable!("a letter, with or without a number, is a name"))
 }
 
@@ -108,13 +115,13 @@ pub struct NodePlan {
 
 impl NodePlan {
     /// A primary in a lab of one group.
-    pub fn of(name: NodeName) -> Self {
+    pub fn new_primary(name: NodeName) -> Self {
         Self { name, upstream: None, group: None, region: None }
     }
 }
 
 /// The text of a group's marker row: which lab and group the rows belong to.
-pub fn marker(lab: &str, group: Option<&GroupName>) -> String {
+pub fn lab_identity_text(lab: &str, group: Option<&GroupName>) -> String {
     group.map_or_else(|| lab.to_owned(), |name| format!("{lab}/{name}"))
 }
 
@@ -137,7 +144,7 @@ impl Subscription {
     }
 
     /// The value of the option `origin`.
-    pub fn origin(&self) -> &'static str {
+    pub fn origin_option(&self) -> &'static str {
         if self.forwards { "any" } else { "none" }
     }
 }

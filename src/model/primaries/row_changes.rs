@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::{joined, plural};
+use crate::model::basics::text::{count_with_noun, joined};
 use crate::model::nodes::topology::GroupName;
 use crate::model::primaries::shared_rows::DiffResult;
 
@@ -68,7 +68,7 @@ pub struct WriterChanges {
 pub fn describe_lost_changes(all: &[WriterChanges]) -> Option<String> {
     let (changes, lost) = all.iter().fold((0, 0), |(c, l), of| (c + of.changes, l + of.lost));
     let whose = joined(all.iter().filter(|of| of.lost > 0).map(|of| format!("{} by {}", of.lost, of.writer)), ", ");
-    let all = plural(changes, "change");
+    let all = count_with_noun(changes, "change");
     match (changes, lost) {
         (0, _) => None,
         (_, 0) => Some(format!("no change to a shared row lost a conflict ({all})")),
@@ -116,13 +116,13 @@ impl ContentionResult {
             0 => String::new(),
             n => format!(", {n} refused"),
         };
-        format!("{}; {lost} of {changes} lost{refused}", self.copies.word())
+        format!("{}; {lost} of {changes} lost{refused}", self.copies.convergence_label())
     }
 
     /// What both sides did, and what is left of it.
     pub fn describe(&self, [a, b]: [&GroupName; 2]) -> String {
         let ([one, other], lost) = (self.changes, self.lost.iter().sum::<u64>());
-        let (all, rows) = (one + other, plural(self.rows, "row"));
+        let (all, rows) = (one + other, count_with_noun(self.rows, "row"));
         let refused = match self.refused {
             [0, 0] => String::new(),
             [one, other] => format!(". Refused: {one} on {a}, {other} on {b}"),

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::NodeName;
 use crate::model::basics::terms::worded;
-use crate::model::basics::text::{joined, plural, singular_or_plural};
+use crate::model::basics::text::{count_with_noun, joined, singular_or_plural};
 use crate::model::nodes::topology::GroupName;
 
 worded! {
@@ -31,7 +31,7 @@ worded! {
 
 impl ConflictKind {
     /// Whether the row must be there before.
-    pub fn needs_row(self) -> bool {
+    pub fn needs_existing_row(self) -> bool {
         !matches!(self, Self::InsertInsert | Self::Unique)
     }
 }
@@ -137,7 +137,7 @@ pub struct OtherRowDifference {
 
 impl DiffResult {
     /// "converged", "diverged", or "unknown" while writes are in transit or rows still change.
-    pub fn word(&self) -> &'static str {
+    pub fn convergence_label(&self) -> &'static str {
         match self.drained {
             [true, true] if self.differing > 0 => "diverged",
             [true, true] if self.changing == 0 => "converged",
@@ -154,12 +154,12 @@ impl DiffResult {
                 let first = own.or_else(|| self.other_tables.first().map(|row| row.describe([a, b])));
                 let first = first.map_or(String::new(), |text| format!(". {text}"));
                 let (rows, differ) =
-                    (plural(self.differing, "row"), singular_or_plural(self.differing, "differs", "differ"));
+                    (count_with_noun(self.differing, "row"), singular_or_plural(self.differing, "differs", "differ"));
                 let least = if self.more { "at least " } else { "" };
                 format!("{a} and {b} have diverged: {least}{rows} {differ}{first}")
             }
             [true, true] => match self.changing {
-                0 => format!("{a} and {b} have converged: {} identical", plural(self.identical, "row")),
+                0 => format!("{a} and {b} have converged: {} identical", count_with_noun(self.identical, "row")),
                 n => unknown(&format!("rows still change ({n}). `pause by {a}` and `pause by {b}`, then `diff` again")),
             },
             [false, false] => unknown("neither has what the other wrote"),
@@ -231,7 +231,7 @@ impl ConflictOutcome {
         if self.refused.is_some() {
             return format!("refused on {}", sides[1]);
         }
-        match (self.stopped, self.copies.word()) {
+        match (self.stopped, self.copies.convergence_label()) {
             ([false, false], "converged") if kind != ConflictKind::DeleteDelete => {
                 format!("converged; {}'s write is lost", self.loser(sides))
             }
@@ -269,7 +269,7 @@ impl ConflictOutcome {
 
     fn describe_survivor(&self, kind: ConflictKind, sides: [&GroupName; 2]) -> String {
         let loser = self.loser(sides);
-        match (self.copies.word(), kind, &self.survivor) {
+        match (self.copies.convergence_label(), kind, &self.survivor) {
             ("converged", ConflictKind::DeleteDelete, _) => "Both deleted the row, and it is gone on both".to_owned(),
             ("converged", _, Some((SharedRow { value, .. }, _))) => {
                 format!("Both have \"{value}\". What {loser} wrote is lost, and its client saw a successful commit")

@@ -1,6 +1,6 @@
 //! The status of the subscriptions between groups, updated after each message that may have changed it.
 
-use crate::model::basics::text::plural;
+use crate::model::basics::text::count_with_noun;
 use crate::model::commands::{SubscriptionCommand, requests};
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::Effect;
@@ -8,7 +8,7 @@ use crate::model::nodes::sample::LogLine;
 use crate::model::nodes::topology::{GroupName, Subscription};
 use crate::model::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
 use crate::model::replication::status::HEARTBEAT_WARMUP_MS;
-use crate::model::work::ledger::{count, minus};
+use crate::model::work::ledger::{count, ids_difference};
 use crate::model::{Lab, LabStage, LogEntry, Lsn, Model, ModelMut, Node, Op, Stamp};
 
 /// A heartbeat older than this plus the round trip is late: there are ten beats and four samples per second.
@@ -50,7 +50,7 @@ pub fn refresh_subscriptions(lab: &mut Lab) -> Vec<Effect> {
         }
     }
     lab.shared.subscription_status = all;
-    lab.for_each_group(|group| if has_moved(group.view()) { reconnect(group) } else { Vec::new() })
+    lab.for_each_group(|group| if needs_repointing(group.view()) { repoint_subscriptions(group) } else { Vec::new() })
 }
 
 fn last_status<'a>(lab: &'a Lab, from: &GroupName, to: &GroupName) -> Option<&'a SubscriptionStatus> {
@@ -59,7 +59,7 @@ fn last_status<'a>(lab: &'a Lab, from: &GroupName, to: &GroupName) -> Option<&'a
 
 fn report_changes(lab: &mut Lab, status: &mut SubscriptionStatus) {
     // During a handover a group's clients get no answers, and the other groups get no changes.
-    let source = lab.group_by_name(&status.from).map(|number| lab.nth(number));
+    let source = lab.group_index_by_name(&status.from).map(|number| lab.group_at(number));
     let moves = source.is_some_and(|group| group.primary_may_change() || group.is_comparing_rules());
     let is_primary = |group: &GroupName, node| lab.shared.primaries.get(group) == Some(node);
     let is_stable = !moves && is_primary(&status.from, &status.publisher) && is_primary(&status.to, &status.subscriber);
@@ -71,7 +71,7 @@ fn report_changes(lab: &mut Lab, status: &mut SubscriptionStatus) {
 }
 
 /// Whether the group's primary is another server than its subscriptions lead to, and they haven't been repointed to it yet.
-fn has_moved(group: Model) -> bool {
+fn needs_repointing(group: Model) -> bool {
     let Some(node) = group.primary_node().filter(|node| node.accepts_writes()) else { return false };
     let own = group.group_name.as_ref();
     let elsewhere = |status: &SubscriptionStatus| {
@@ -89,7 +89,7 @@ fn has_moved(group: Model) -> bool {
 }
 
 /// Only once for each new primary: a user can request a retry.
-fn reconnect(group: &mut ModelMut) -> Vec<Effect> {
+fn repoint_subscriptions(group: &mut ModelMut) -> Vec<Effect> {
     let (own, node) = (group.group_name.clone(), group.primary.clone());
     for status in &mut group.shared.subscription_status {
         for (of, led) in [&status.from, &status.to].into_iter().zip(&mut status.repointed_to) {
@@ -98,18 +98,18 @@ fn reconnect(group: &mut ModelMut) -> Vec<Effect> {
             }
         }
     }
-    requests::run_internal(group, SubscriptionCommand::Reconnect.into())
+    requests::run_lab_issued_command(group, SubscriptionCommand::Reconnect.into())
 }
 
 fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     let (now, old) = (lab.shared.now, last_status(lab, &plan.from, &plan.to));
     let first = (lab.shared.primaries.get(&plan.from)?, lab.shared.primaries.get(&plan.to)?);
     let (publisher, subscriber) = old.map_or(first, |old| (&old.publisher, &old.subscriber));
-    let source = lab.nth(lab.group_by_name(&plan.from)?);
-    let target = lab.nth(lab.group_of_node(subscriber)?);
+    let source = lab.group_at(lab.group_index_by_name(&plan.from)?);
+    let target = lab.group_at(lab.group_index_of_node(subscriber)?);
     let node = target.node(subscriber)?;
     // A sample from before the node went away, or before replab was stalled, says nothing about now.
-    let seen = node.subscribed.as_ref().filter(|(at, _)| node.answers() && now.us_since(*at) < LATE_US);
+    let seen = node.subscribed.as_ref().filter(|(at, _)| node.is_responding() && now.us_since(*at) < LATE_US);
     let warm = now.ms_since(source.heartbeat_since) > HEARTBEAT_WARMUP_MS;
     let row = seen.and_then(|(_, found)| found.rows.iter().find(|row| row.name == plan.name()));
     let age_us = seen.and_then(|(at, found)| Some(found.beats_us.get(&source.number)? + now.us_since(*at)));
@@ -119,12 +119,12 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     let failed_at = old.and_then(|old| if errors > old.errors { Some(now) } else { old.failed_at });
     // What arrived last was sent then: nothing has come through since.
     let sent = Stamp(now.0.saturating_sub(age_us.unwrap_or(RETRY_US)));
-    let failure = failed_at.and_then(|at| logged_failure(node, row.map_or("", |row| &row.origin), at));
+    let failure = failed_at.and_then(|at| logged_apply_error(node, row.map_or("", |row| &row.origin), at));
     // PostgreSQL counts an unreachable publisher as an error, too.
     let is_connection_error = |why: &str| CONNECTION_ERRORS.iter().any(|words| why.contains(words));
     let is_unreachable = failure.as_ref().is_some_and(|(why, at)| at.is_none() && is_connection_error(why));
     let fails = failed_at > Some(sent) && !is_unreachable;
-    let late_us = LATE_US + lab.shared.regions.between_us(publisher, subscriber);
+    let late_us = LATE_US + lab.shared.regions.node_round_trip_us(publisher, subscriber);
     let state = match (row, age_us) {
         _ if seen.is_none() => State::Unseen,
         (None, _) => State::Missing,
@@ -145,9 +145,9 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
         errors,
         failed_at,
         conflicts: counted.map(|row| row.conflicts.values().sum()),
-        no_row: counted.map(|row| row.counted(&NO_ROW)),
-        origin_differs: counted.map(|row| row.counted(&ORIGIN_DIFFERS)),
-        missing: missing_writes(source, target, old.and_then(|old| old.missing)),
+        no_row: counted.map(|row| row.conflict_count(&NO_ROW)),
+        origin_differs: counted.map(|row| row.conflict_count(&ORIGIN_DIFFERS)),
+        missing: count_unreplicated_writes(source, target, old.and_then(|old| old.missing)),
         last_error: failure.as_ref().filter(|_| state == State::Failing).map(|(why, _)| why.clone()),
         since: old.filter(|old| old.state == state).map_or(now, |old| old.since),
         stuck_at: failure.and_then(|(_, at)| at),
@@ -157,16 +157,16 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
 }
 
 /// How many acknowledged writes had not arrived at the last reading. They are counted again only after another reading.
-fn missing_writes(from: Model, to: Model, known: Option<(Stamp, u64)>) -> Option<(Stamp, u64)> {
+fn count_unreplicated_writes(from: Model, to: Model, last_count: Option<(Stamp, u64)>) -> Option<(Stamp, u64)> {
     let sent = from.verification.as_ref()?;
     let came = to.verification.as_ref().filter(|v| v.evaluated && v.asked == sent.asked)?;
-    let counted = || (sent.asked, count(&minus(&sent.acked, &came.foreign)));
-    Some(known.filter(|(asked, _)| *asked == sent.asked).unwrap_or_else(counted))
+    let counted = || (sent.asked, count(&ids_difference(&sent.acked, &came.foreign)));
+    Some(last_count.filter(|(asked, _)| *asked == sent.asked).unwrap_or_else(counted))
 }
 
 /// What the node's log says of that failure: the error, and where the transaction ends ("processing remote data for replication origin
 /// "pg_16412" ... in transaction 742, finished at 0/14F3EE8", manual, Logical Replication, Conflicts). If no error has the subscription's origin: the last one.
-fn logged_failure(node: &Node, origin: &str, failed_at: Stamp) -> Option<(String, Option<Lsn>)> {
+fn logged_apply_error(node: &Node, origin: &str, failed_at: Stamp) -> Option<(String, Option<Lsn>)> {
     let recent = |logged: &&LogEntry| failed_at.ms_since(logged.at) <= SEEN_AFTER_MS;
     let lines: Vec<&LogLine> = node.logs.iter().rev().filter(recent).map(|logged| &logged.line).collect();
     let is_detail = |line: &LogLine| DETAILS.contains(&line.severity.as_str());
@@ -187,12 +187,12 @@ fn logged_failure(node: &Node, origin: &str, failed_at: Stamp) -> Option<(String
 }
 
 /// Why a subscription is late if the servers send each other's changes on for ever, and what ends that; None if they don't.
-fn forwarding_loop(subscriptions: &[Subscription], status: &SubscriptionStatus) -> Option<String> {
+fn describe_forwarding_loop(subscriptions: &[Subscription], status: &SubscriptionStatus) -> Option<String> {
     let mut reached = vec![&status.to];
-    let own = forwards(subscriptions, &status.from).find(|plan| plan.to == status.to)?;
+    let own = forwarding_subscriptions(subscriptions, &status.from).find(|plan| plan.to == status.to)?;
     let mut next = 0;
     while let Some(from) = reached.get(next).copied() {
-        for plan in forwards(subscriptions, from) {
+        for plan in forwarding_subscriptions(subscriptions, from) {
             if !reached.contains(&&plan.to) {
                 reached.push(&plan.to);
             }
@@ -210,7 +210,10 @@ fn forwarding_loop(subscriptions: &[Subscription], status: &SubscriptionStatus) 
 }
 
 /// The subscriptions that also send on what the group got from others.
-fn forwards<'a>(subscriptions: &'a [Subscription], from: &'a GroupName) -> impl Iterator<Item = &'a Subscription> {
+fn forwarding_subscriptions<'a>(
+    subscriptions: &'a [Subscription],
+    from: &'a GroupName,
+) -> impl Iterator<Item = &'a Subscription> {
     subscriptions.iter().filter(move |plan| plan.forwards && plan.from == *from)
 }
 
@@ -239,7 +242,9 @@ fn state_message(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, St
             let then = format!("PostgreSQL keeps retrying, and no later change of {from} reaches {to}");
             (Tone::Bad, format!("{to} can't apply a change of {from}{why}: {then}"))
         }
-        State::Silent if let Some(why) = forwarding_loop(&lab.shared.subscriptions, status) => (Tone::Warn, why),
+        State::Silent if let Some(why) = describe_forwarding_loop(&lab.shared.subscriptions, status) => {
+            (Tone::Warn, why)
+        }
         State::Silent => (Tone::Warn, format!("nothing that {from} writes reaches {to} any more")),
         State::Idle => (Tone::Warn, format!("{to} has no worker for the changes from {from}: its log says why")),
         State::Disabled => (Tone::Warn, format!("{to} has disabled its subscription to {from}")),
@@ -251,6 +256,6 @@ fn state_message(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, St
 fn missing_writes_message(old: &SubscriptionStatus, new: &SubscriptionStatus) -> Option<(Tone, String)> {
     let (_, missing) = new.missing.filter(|read| *read != old.missing.unwrap_or_default())?;
     let (from, to) = (&new.from, &new.to);
-    let writes = plural(missing, "acknowledged write");
+    let writes = count_with_noun(missing, "acknowledged write");
     (missing > 0).then(|| (Tone::Warn, format!("{writes} of {from} had not reached {to} when {to} was read")))
 }

@@ -93,20 +93,20 @@ impl SubscriptionStatus {
     }
 
     /// Whether it uses the link between these two nodes.
-    pub fn links(&self, a: &NodeName, b: &NodeName) -> bool {
+    pub fn uses_link_between(&self, a: &NodeName, b: &NodeName) -> bool {
         (&self.publisher, &self.subscriber) == (a, b) || (&self.publisher, &self.subscriber) == (b, a)
     }
 }
 
 impl<'a> Model<'a> {
     /// The subscriptions of this group to others.
-    pub fn incoming(self) -> impl Iterator<Item = &'a SubscriptionStatus> {
+    pub fn incoming_subscriptions(self) -> impl Iterator<Item = &'a SubscriptionStatus> {
         self.shared.subscription_status.iter().filter(move |status| Some(&status.to) == self.group_name.as_ref())
     }
 
     /// The nodes that this group's nodes have links with, its own first.
-    pub fn linked(self) -> Vec<&'a NodeName> {
-        let mut all: Vec<&NodeName> = self.group.names().collect();
+    pub fn linked_nodes(self) -> Vec<&'a NodeName> {
+        let mut all: Vec<&NodeName> = self.group.node_names().collect();
         for status in &self.shared.subscription_status {
             for (one, other) in [(&status.publisher, &status.subscriber), (&status.subscriber, &status.publisher)] {
                 if self.node(one).is_some() && !all.contains(&other) {

@@ -8,7 +8,7 @@ impl Model<'_> {
     /// What a commit waits for now where the clients write; if several primaries run, that comes first.
     pub fn describe_commit_wait(self) -> String {
         let rule = self.describe_rule();
-        let (Some(split), Some(serving)) = (self.describe_split_brain(), self.serving()) else { return rule };
+        let (Some(split), Some(serving)) = (self.describe_split_brain(), self.write_target_name()) else { return rule };
         match rule.strip_prefix("A commit") {
             Some(rest) if self.writer.plan.paused => format!("{split} On {serving}, a commit{rest}"),
             Some(rest) => format!("{split} There, a commit{rest}"),
@@ -18,7 +18,7 @@ impl Model<'_> {
 
     /// Which primaries run, and where the writer writes; None unless there are several.
     pub fn describe_split_brain(self) -> Option<String> {
-        let primaries = self.split_brain()?;
+        let primaries = self.split_brain_primaries()?;
         let writer = match &self.writer.plan.target {
             Some(node) if !self.writer.plan.paused => format!("The writer writes to {node}."),
             _ => "The writer is paused.".to_owned(),
@@ -29,9 +29,9 @@ impl Model<'_> {
 
     /// The rule there and what it means now, in plain words.
     pub fn describe_rule(self) -> String {
-        let Some(server) = self.serving_node() else { return "There is no primary.".to_owned() };
+        let Some(server) = self.write_target_node() else { return "There is no primary.".to_owned() };
         let name = &server.name;
-        let Some(rule) = server.rule_text() else { return format!("Nothing is known of {name} yet.") };
+        let Some(rule) = server.sync_rule_text() else { return format!("Nothing is known of {name} yet.") };
         let others = if self.primary.as_ref() == Some(name) {
             "or a standby is promoted"
         } else {
@@ -41,7 +41,7 @@ impl Model<'_> {
             format!("{name} is down: no commit returns until {name} is started {others}.")
         } else if server.is_frozen() {
             format!("{name} is frozen: connections stay open, and no commit returns until {name} is thawed {others}.")
-        } else if !server.answers() {
+        } else if !server.is_responding() {
             let seen = match rule {
                 "" => "At the last sample no rule was set.".to_owned(),
                 rule => format!("Last known rule: {rule}."),
@@ -56,11 +56,11 @@ impl Model<'_> {
 
     /// What a rule would mean there now.
     pub fn explain_rule(self, rule: &SyncRule) -> String {
-        let server = self.serving().map_or("", NodeName::as_str);
+        let server = self.write_target_name().map_or("", NodeName::as_str);
         let (effective, sync_candidates) = (self.effective_rule(rule), self.sync_candidates(rule));
         let outflows = self.shared.subscription_status.iter().filter(|out| Some(&out.from) == self.group_name.as_ref());
         let others: Vec<&str> = outflows.filter(|out| out.state.is_healthy()).map(|out| out.to.as_str()).collect();
-        let (level, followed) = (self.writer.plan.level, self.is_followed());
+        let (level, followed) = (self.writer.plan.level, self.has_connected_standby());
         let context = RuleContext { server, level, sync_candidates: &sync_candidates, followed, others: &others };
         let mut text = sync_rule::explain(&effective, &context);
         if effective.names().len() < rule.names().len() {

@@ -81,13 +81,13 @@ impl Model<'_> {
         let row = feed.row();
         let link = match (upstream, node.receiver()) {
             (Some(up), Some(own)) if feed == SenderMatch::Ambiguous && !node.reported.forked => {
-                self.link_by_receiver(node, up, own)
+                self.link_status_from_receiver(node, up, own)
             }
-            _ => self.link(node, upstream, row),
+            _ => self.upstream_link_status(node, upstream, row),
         };
         // Positions in two histories can't be compared, whether the node runs or not.
-        let one_history = |up: &Node| !node.reported.forked && self.comparable(node, up);
-        let compared = upstream.filter(|up| one_history(up) && can_be_compared(up, &link));
+        let one_history = |up: &Node| !node.reported.forked && self.are_lsns_comparable(node, up);
+        let compared = upstream.filter(|up| one_history(up) && positions_are_comparable(up, &link));
         let wal = compared.and_then(|up| up.sample.as_ref()).map(|s| s.wal);
         let listed = row.filter(|_| matches!(link, LinkStatus::Connected(_) | LinkStatus::LastKnown { .. }));
         // A standby that isn't connected has no row upstream: what it reports itself is the best there is.
@@ -105,27 +105,27 @@ impl Model<'_> {
             lags_us: [(1, row.and_then(|r| r.write_lag_us)), (2, row.and_then(|r| r.flush_lag_us))].map(
                 |(stage, lag)| if wal.is_some() && wal == stages[stage] { Some(0) } else { lag }.filter(|_| fresh),
             ),
-            idle: fresh && behind == Some(0) && self.only_heartbeat(upstream),
+            idle: fresh && behind == Some(0) && self.only_heartbeat_is_written(upstream),
             behind,
             link,
         }
     }
 
     /// Whether only the heartbeat is written: nothing by the lab's writer nor, as the growth of the WAL shows, by other programs.
-    fn only_heartbeat(self, upstream: Option<&Node>) -> bool {
+    fn only_heartbeat_is_written(self, upstream: Option<&Node>) -> bool {
         // Two samples in a row: a checkpoint or autovacuum brings some ten pages at once (68 kB seen), but not every time.
         let is_written = |node: &Node| node.wal_rates.iter().all(|grew| *grew > HEARTBEAT_BYTES);
         self.writer.pulse.commits == 0 && !upstream.into_iter().chain(self.primary_node()).any(is_written)
     }
 
-    fn link(self, node: &Node, upstream: Option<&Node>, row: Option<&SenderRow>) -> LinkStatus {
+    fn upstream_link_status(self, node: &Node, upstream: Option<&Node>, row: Option<&SenderRow>) -> LinkStatus {
         let Some(upstream) = upstream else { return LinkStatus::Disconnected };
         let Some(seen) = upstream.seen else { return LinkStatus::Unseen };
         let last_known = |row: &SenderRow, ms: u64| LinkStatus::LastKnown { state: row.state, ms };
         match row {
-            _ if node.reported.forked && node.runs() => LinkStatus::Forked,
-            Some(_) if !upstream.answers() && has_lost_upstream(node, upstream) => LinkStatus::Disconnected,
-            Some(row) if !upstream.answers() => last_known(row, self.shared.now.ms_since(seen)),
+            _ if node.reported.forked && node.is_running() => LinkStatus::Forked,
+            Some(_) if !upstream.is_responding() && has_lost_upstream(node, upstream) => LinkStatus::Disconnected,
+            Some(row) if !upstream.is_responding() => last_known(row, self.shared.now.ms_since(seen)),
             Some(row) if node.is_frozen() => last_known(row, self.shared.now.ms_since(node.state_since)),
             // A connection that is only starting has nothing to reply to yet.
             Some(row) if row.state != Stream::Startup && self.is_silent(upstream, row) => {
@@ -138,12 +138,12 @@ impl Model<'_> {
     }
 
     /// The link as the standby itself reports it, as far as it can know: for when its WAL sender can't be distinguished from others.
-    fn link_by_receiver(self, node: &Node, upstream: &Node, own: &ReceiverRow) -> LinkStatus {
+    fn link_status_from_receiver(self, node: &Node, upstream: &Node, own: &ReceiverRow) -> LinkStatus {
         let last_known = |ms| LinkStatus::LastKnown { state: own.status, ms };
         if node.is_down() {
             return LinkStatus::Disconnected;
         }
-        if let Some(ms) = self.stale_ms(node).max(self.stale_ms(upstream)) {
+        if let Some(ms) = self.stale_sample_age_ms(node).max(self.stale_sample_age_ms(upstream)) {
             return last_known(ms);
         }
         // Behind a cut the node hears nothing, or its upstream hears nothing of it: then its WAL sender is the most silent one.
@@ -162,10 +162,12 @@ impl Model<'_> {
         let Some(age) = row.reply_age_us else { return false };
         let owes = upstream.sample.as_ref().is_some_and(|s| row.write < Some(s.wal));
         let age = self.silence_us(age, upstream);
-        let standby = self.node_by_application_name(&row.name).filter(|node| self.sender_of(upstream, node).is(row));
+        let standby = self
+            .node_by_application_name(&row.name)
+            .filter(|node| self.sender_of(upstream, node).is_certainly_row(row));
         let [down, back] = standby.map(|node| self.link_faults(upstream, node)).unwrap_or_default();
         // A reply is in transit for this long: slow isn't silent, and neither is far.
-        let apart = standby.map_or(0, |node| self.shared.regions.between_us(&upstream.name, &node.name));
+        let apart = standby.map_or(0, |node| self.shared.regions.node_round_trip_us(&upstream.name, &node.name));
         let delay = |lane: DirectionFaults| lane.slow.map_or(0, |slow| slow.delay_us + slow.jitter_us);
         let age = age.saturating_sub((apart + delay(down) + delay(back)) as i64);
         // Behind a cut silence means something without a heartbeat, too: no reply arrives, or no WAL to confirm.
@@ -184,18 +186,18 @@ impl Model<'_> {
     }
 
     /// Whether replab was stalled a moment ago: what broke meanwhile has had no time to recover.
-    pub fn recently_stalled(self) -> bool {
+    pub fn replab_recently_stalled(self) -> bool {
         self.shared.stall_ended_at.is_some_and(|stalled_at| self.shared.now.ms_since(stalled_at) < STALL_GRACE_MS)
     }
 
     /// How old the last message between two nodes may be before that means something: `SILENT_US` and the round trip.
     pub(in crate::model) fn silence_threshold_us(self, a: &Node, b: &Node) -> i64 {
-        SILENT_US + self.shared.regions.between_us(&a.name, &b.name) as i64
+        SILENT_US + self.shared.regions.node_round_trip_us(&a.name, &b.name) as i64
     }
 
     /// The faults of a standby's link: down from its upstream, and back.
     pub(in crate::model) fn link_faults(self, upstream: &Node, standby: &Node) -> [DirectionFaults; 2] {
-        self.shared.links.both_directions(&upstream.name.clone().into(), &standby.name.clone().into())
+        self.shared.links.faults_in_both_directions(&upstream.name.clone().into(), &standby.name.clone().into())
     }
 
     /// Whether the heartbeat has reached a node for long enough that silence behind it means something.
@@ -211,7 +213,7 @@ impl Model<'_> {
         let mut at = node;
         for _ in 0..self.nodes.len() {
             // A server that doesn't run passes nothing on, and its rows are old.
-            if !at.runs() {
+            if !at.is_running() {
                 return false;
             }
             if self.primary.as_ref() == Some(&at.name) {
@@ -222,7 +224,7 @@ impl Model<'_> {
             // By age alone: `is_silent` would recurse forever in a cycle of nodes.
             let carries =
                 row.is_some_and(|r| r.reply_age_us.is_none_or(|age| age <= self.silence_threshold_us(up, at)));
-            if !carries || self.shared.links.between(&up.name, &at.name).cut {
+            if !carries || self.shared.links.faults_between_nodes(&up.name, &at.name).cut {
                 return false;
             }
             at = up;
@@ -231,8 +233,8 @@ impl Model<'_> {
     }
 
     /// Age in milliseconds of what is known of a node; None if it is fresh.
-    pub fn stale_ms(self, node: &Node) -> Option<u64> {
-        (!node.answers()).then(|| self.shared.now.ms_since(node.seen.unwrap_or(node.state_since)))
+    pub fn stale_sample_age_ms(self, node: &Node) -> Option<u64> {
+        (!node.is_responding()).then(|| self.shared.now.ms_since(node.seen.unwrap_or(node.state_since)))
     }
 }
 
@@ -243,11 +245,11 @@ pub(in crate::model) fn reply_due_us(upstream: &Node) -> i64 {
 }
 
 /// Whether a standby's position and the last known one of its upstream are equally old. How far a server got before it ended isn't known.
-fn can_be_compared(upstream: &Node, link: &LinkStatus) -> bool {
+fn positions_are_comparable(upstream: &Node, link: &LinkStatus) -> bool {
     match link {
         LinkStatus::Connected(_) => true,
         LinkStatus::LastKnown { .. } => !upstream.is_down(),
-        LinkStatus::Disconnected => upstream.answers(),
+        LinkStatus::Disconnected => upstream.is_responding(),
         LinkStatus::Forked | LinkStatus::Unseen => false,
     }
 }
@@ -261,9 +263,9 @@ fn has_lost_upstream(node: &Node, upstream: &Node) -> bool {
 
 /// `replay_lag` keeps its last value once idle (`docs/facts.md`), so it counts only while bytes are behind. If the standby
 /// doesn't answer its upstream, the lag in time isn't known; if it isn't connected, the age of its last replayed commit counts.
-fn replay_lag_us(behind: Option<u64>, row: Option<&SenderRow>, fresh: bool, node: &Node) -> Option<i64> {
-    let own = || node.sample.as_ref().filter(|_| node.answers()).and_then(|s| s.replay_age_us);
-    match (behind?, row) {
+fn replay_lag_us(bytes_behind: Option<u64>, row: Option<&SenderRow>, fresh: bool, node: &Node) -> Option<i64> {
+    let own = || node.sample.as_ref().filter(|_| node.is_responding()).and_then(|s| s.replay_age_us);
+    match (bytes_behind?, row) {
         (0, Some(_)) if fresh => Some(0),
         (_, Some(row)) if fresh => row.replay_lag_us.or_else(own),
         (_, Some(_)) => None,

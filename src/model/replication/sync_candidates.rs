@@ -11,16 +11,16 @@ use crate::model::{Group, Model, Node, NodeName};
 impl Group {
     /// The rule as it works there: the server's own name matches nothing, unless another connection has it.
     pub fn effective_rule(&self, rule: &SyncRule) -> SyncRule {
-        let Some(server) = self.serving_node() else { return rule.clone() };
+        let Some(server) = self.write_target_node() else { return rule.clone() };
         let own = server.name.as_str();
-        if server.senders().any(|row| has_name(row, own)) { rule.clone() } else { rule.on(own) }
+        if server.senders().any(|row| has_name(row, own)) { rule.clone() } else { rule.effective_on(own) }
     }
 }
 
 impl Model<'_> {
     /// The rule's sync candidates there, in its order. Of one name the node comes first; under FIRST, those that PostgreSQL counts as sync.
     pub fn sync_candidates(self, rule: &SyncRule) -> Vec<SyncCandidate> {
-        let Some(server) = self.serving_node() else { return Vec::new() };
+        let Some(server) = self.write_target_node() else { return Vec::new() };
         let rule = self.effective_rule(rule);
         let mut listed: Vec<&str> = rule.names().iter().map(String::as_str).collect();
         if listed.contains(&"*") {
@@ -34,7 +34,7 @@ impl Model<'_> {
     }
 
     /// All connections with one name. A FIRST rule takes some of them and leaves the others, as `sync_state` says.
-    fn candidates_named(self, server: &Node, name: &str, first: bool) -> Vec<SyncCandidate> {
+    fn candidates_named(self, server: &Node, name: &str, is_first_rule: bool) -> Vec<SyncCandidate> {
         let node = self.node_by_application_name(name).filter(|n| n.name != server.name);
         let standing = node.map(|node| self.candidate_state_for_commits(server, node));
         let namesakes = || server.senders().filter(|row| has_name(row, name));
@@ -53,7 +53,7 @@ impl Model<'_> {
         let others = namesakes().filter(|row| own.is_none_or(|own| !std::ptr::eq(own, *row)) && is_candidate(row));
         let mut found: Vec<(Option<&SenderRow>, SyncCandidate)> = Vec::new();
         if let Some(node) = node {
-            let follows = other_upstream(server, node).filter(|_| standing == Some(CandidateState::Disconnected));
+            let follows = upstream_other_than(server, node).filter(|_| standing == Some(CandidateState::Disconnected));
             let (counts, follows) = (own.is_some_and(may_count), follows.map(ToString::to_string));
             found.push((own, SyncCandidate { name: name.to_owned(), state: standing, counts, follows }));
         }
@@ -66,7 +66,7 @@ impl Model<'_> {
         if found.is_empty() {
             return vec![SyncCandidate { name: name.to_owned(), state: None, counts: false, follows: None }];
         }
-        if first {
+        if is_first_rule {
             found.sort_by_key(|(row, _)| row.is_none_or(|row| row.sync_state != SyncState::Sync));
         }
         found.into_iter().map(|(_, candidate)| candidate).collect()
@@ -76,14 +76,14 @@ impl Model<'_> {
     fn candidate_state(self, server: &Node, node: &Node) -> CandidateState {
         if !node.follows(&server.name) {
             // It may stream from there all the same: repointed outside the lab, or not disconnected yet.
-            let cut = self.is_cut(&server.name, &node.name);
+            let cut = self.is_link_cut(&server.name, &node.name);
             let by_row = |row| if cut { CandidateState::Silent } else { self.sender_state(server, row) };
             return self.sender_of(server, node).row().map_or(CandidateState::Disconnected, by_row);
         }
         match self.standby_status(node).link {
             LinkStatus::Connected(state) if !streams(state) => CandidateState::CatchingUp,
             // No sample shows it yet, but the lab knows that nothing gets through.
-            LinkStatus::Connected(_) if self.is_cut(&server.name, &node.name) => CandidateState::Silent,
+            LinkStatus::Connected(_) if self.is_link_cut(&server.name, &node.name) => CandidateState::Silent,
             LinkStatus::Connected(_) => CandidateState::Healthy,
             LinkStatus::LastKnown { .. } => CandidateState::Silent,
             LinkStatus::Disconnected | LinkStatus::Forked | LinkStatus::Unseen => CandidateState::Disconnected,
@@ -91,8 +91,8 @@ impl Model<'_> {
     }
 
     /// Whether any standby is connected to the server that the clients write to.
-    pub fn is_followed(self) -> bool {
-        let Some(server) = self.serving_node() else { return false };
+    pub fn has_connected_standby(self) -> bool {
+        let Some(server) = self.write_target_node() else { return false };
         let mut others = self.nodes.iter().filter(|n| n.name != server.name);
         others.any(|n| self.candidate_state(server, n) != CandidateState::Disconnected)
     }
@@ -112,7 +112,7 @@ impl Model<'_> {
     fn sender_state(self, server: &Node, row: &SenderRow) -> CandidateState {
         if !streams(row.state) {
             CandidateState::CatchingUp
-        } else if !server.answers() || self.is_silent(server, row) {
+        } else if !server.is_responding() || self.is_silent(server, row) {
             CandidateState::Silent
         } else if self.waits_for_replay() && row.replay.is_none() {
             CandidateState::NoReplay
@@ -138,6 +138,6 @@ pub(in crate::model) fn unique_names<'a>(names: impl Iterator<Item = &'a str>) -
 }
 
 /// The upstream of a running standby that follows another server, so that this one never sees it.
-fn other_upstream<'a>(server: &Node, node: &'a Node) -> Option<&'a NodeName> {
-    node.upstream.as_ref().filter(|up| node.is_standby() && node.runs() && **up != server.name)
+fn upstream_other_than<'a>(server: &Node, node: &'a Node) -> Option<&'a NodeName> {
+    node.upstream.as_ref().filter(|up| node.is_standby() && node.is_running() && **up != server.name)
 }

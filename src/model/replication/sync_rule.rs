@@ -28,7 +28,7 @@ pub struct SyncRuleError(String);
 
 impl SyncRule {
     /// How many standbys must confirm a commit; 0 when off.
-    pub fn needed(&self) -> u32 {
+    pub fn required_confirmations(&self) -> u32 {
         match self {
             Self::Off => 0,
             Self::First(k, _) | Self::Any(k, _) => *k,
@@ -49,14 +49,14 @@ impl SyncRule {
     }
 
     /// Whether a standby with this application_name counts: names compare without case, `*` matches all.
-    pub fn lists(&self, name: &str) -> bool {
+    pub fn matches_standby(&self, name: &str) -> bool {
         self.names().iter().any(|n| n == "*" || n.eq_ignore_ascii_case(name))
     }
 
     /// The rule without one name: `Off` if no name is left, and never asking for more standbys than are left.
     #[must_use]
     pub fn without(&self, name: &str) -> Self {
-        match self.on(name) {
+        match self.effective_on(name) {
             Self::First(k, rest) if !rest.is_empty() => Self::First(k.min(rest.len() as u32), rest),
             Self::Any(k, rest) if !rest.is_empty() => Self::Any(k.min(rest.len() as u32), rest),
             Self::Off | Self::First(..) | Self::Any(..) => Self::Off,
@@ -65,7 +65,7 @@ impl SyncRule {
 
     /// The rule as it works on one server. A server is not its own standby, so its name matches nothing; how many standbys are needed stays.
     #[must_use]
-    pub fn on(&self, server: &str) -> Self {
+    pub fn effective_on(&self, server: &str) -> Self {
         let others = |names: &[String]| names.iter().filter(|n| !n.eq_ignore_ascii_case(server)).cloned().collect();
         match self {
             Self::Off => Self::Off,
@@ -75,13 +75,13 @@ impl SyncRule {
     }
 
     /// The value for `synchronous_standby_names`.
-    pub fn setting(&self) -> String {
+    pub fn to_setting_value(&self) -> String {
         let (word, k, names) = match self {
             Self::Off => return String::new(),
             Self::First(k, names) => ("FIRST", k, names),
             Self::Any(k, names) => ("ANY", k, names),
         };
-        format!("{word} {k} ({})", names.iter().map(|n| quoted(n)).collect::<Vec<_>>().join(", "))
+        format!("{word} {k} ({})", names.iter().map(|n| quote_name_if_needed(n)).collect::<Vec<_>>().join(", "))
     }
 
     /// Reads what `SHOW synchronous_standby_names` printed; None if the lab doesn't understand it.
@@ -90,7 +90,7 @@ impl SyncRule {
     }
 }
 
-fn quoted(name: &str) -> String {
+fn quote_name_if_needed(name: &str) -> String {
     let plain = name == "*"
         || (name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
             && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_'));
@@ -106,7 +106,7 @@ impl fmt::Display for SyncRule {
         if *self == Self::Off {
             return f.write_str("off");
         }
-        f.write_str(&self.setting().replacen("FIRST", "first", 1).replacen("ANY", "any", 1))
+        f.write_str(&self.to_setting_value().replacen("FIRST", "first", 1).replacen("ANY", "any", 1))
     }
 }
 
@@ -121,9 +121,9 @@ impl FromStr for SyncRule {
             return Ok(Self::Off);
         }
         let Some((head, rest)) = trimmed.split_once('(') else {
-            return Ok(Self::First(1, names(trimmed).ok_or_else(bad)?));
+            return Ok(Self::First(1, parse_name_list(trimmed).ok_or_else(bad)?));
         };
-        let list = names(rest.trim_end().strip_suffix(')').ok_or_else(bad)?).ok_or_else(bad)?;
+        let list = parse_name_list(rest.trim_end().strip_suffix(')').ok_or_else(bad)?).ok_or_else(bad)?;
         let count = |k: &str| k.parse().ok().filter(|k| (1..=1000).contains(k)).ok_or_else(bad);
         match head.to_ascii_lowercase().split_whitespace().collect::<Vec<_>>()[..] {
             ["first", k] | [k] => Ok(Self::First(count(k)?, list)),
@@ -134,7 +134,7 @@ impl FromStr for SyncRule {
 }
 
 /// Splits a list at commas, also within double quotes. None if a name is empty or malformed.
-fn names(text: &str) -> Option<Vec<String>> {
+fn parse_name_list(text: &str) -> Option<Vec<String>> {
     let mut list = Vec::new();
     for part in text.split(',') {
         let part = part.trim();
@@ -169,7 +169,7 @@ mod tests {
             ("*", SyncRule::First(1, list(&["*"]))),
         ] {
             assert_eq!(text.parse::<SyncRule>(), Ok(rule.clone()), "{text}");
-            assert_eq!(rule.setting().parse::<SyncRule>(), Ok(rule.clone()), "{text}");
+            assert_eq!(rule.to_setting_value().parse::<SyncRule>(), Ok(rule.clone()), "{text}");
             assert_eq!(rule.to_string().parse::<SyncRule>(), Ok(rule), "{text}");
         }
         for text in ["first (s1)", "first 0 (s1)", "any 1 ()", "first 1 (s1", "some 1 (s1)", "s1; drop", "any x (s1)"] {
@@ -185,9 +185,9 @@ mod tests {
             ("first 2 (s1, P)", "first 2 (s1)"),
             ("first 1 (*)", "first 1 (*)"),
         ] {
-            assert_eq!(rule.parse::<SyncRule>().unwrap().on("p").to_string(), works, "{rule}");
+            assert_eq!(rule.parse::<SyncRule>().unwrap().effective_on("p").to_string(), works, "{rule}");
         }
-        let empty_rule = "first 1 (p)".parse::<SyncRule>().unwrap().on("p");
+        let empty_rule = "first 1 (p)".parse::<SyncRule>().unwrap().effective_on("p");
         assert!(empty_rule.is_on() && empty_rule.names().is_empty());
     }
 }

@@ -1,9 +1,9 @@
 //! Commits that wait for standbys: on which server, for which standbys, and which of them are shown.
 //!
 //! A rule, the commits that wait under it and the standbys that they wait for belong to one server: the one that
-//! the clients write to ([`Group::serving`]). That is the primary, unless `target` keeps the clients elsewhere.
+//! the clients write to ([`Group::write_target_name`]). That is the primary, unless `target` keeps the clients elsewhere.
 
-use crate::model::basics::text::{plural, singular_or_plural};
+use crate::model::basics::text::{count_with_noun, singular_or_plural};
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::network::links::LinkEnd;
 use crate::model::nodes::sample::WaitingCommit;
@@ -36,19 +36,19 @@ impl RequiredStandbys {
     }
 
     /// Whether this standby's confirmation is needed, or may be.
-    pub fn names(&self, standby: &str) -> bool {
+    pub fn includes_standby(&self, standby: &str) -> bool {
         let any = self.any.iter().flat_map(|(_, names)| names);
         self.each.iter().chain(any).any(|n| n.eq_ignore_ascii_case(standby))
     }
 
-    fn of(mut each: Vec<String>, missing: usize, among: Vec<String>, held: bool) -> Self {
+    fn of(mut all_of: Vec<String>, missing: usize, any_of: Vec<String>, held: bool) -> Self {
         // If there are no more than are needed, each of them is, and others would have to connect.
-        if missing > 0 && missing >= among.len() {
-            let more = missing - among.len();
-            each.extend(among);
-            return Self { each, any: (more > 0).then(|| (more, Vec::new())), blocked: held };
+        if missing > 0 && missing >= any_of.len() {
+            let more = missing - any_of.len();
+            all_of.extend(any_of);
+            return Self { each: all_of, any: (more > 0).then(|| (more, Vec::new())), blocked: held };
         }
-        Self { each, any: (missing > 0).then_some((missing, among)), blocked: held }
+        Self { each: all_of, any: (missing > 0).then_some((missing, any_of)), blocked: held }
     }
 }
 
@@ -69,34 +69,34 @@ pub struct BlockedCommit {
 
 impl Group {
     /// The server that the clients write to: the primary, or another server that accepts writes, if `target` keeps them there.
-    pub fn serving(&self) -> Option<&NodeName> {
+    pub fn write_target_name(&self) -> Option<&NodeName> {
         let takes_writes = |n: &&NodeName| self.node(n).is_some_and(|n| !n.is_standby());
         self.writer.plan.target.as_ref().filter(takes_writes).or(self.primary.as_ref())
     }
 
     /// The same, as a node.
-    pub fn serving_node(&self) -> Option<&Node> {
-        self.serving().and_then(|name| self.node(name))
+    pub fn write_target_node(&self) -> Option<&Node> {
+        self.write_target_name().and_then(|name| self.node(name))
     }
 
     /// Whether texts must name that server, because there is another primary.
     pub fn has_other_primary(&self) -> bool {
-        self.serving() != self.primary.as_ref() || self.rivals().next().is_some()
+        self.write_target_name() != self.primary.as_ref() || self.rival_primaries().next().is_some()
     }
 
     /// synchronous_standby_names of that server, as it last reported it.
-    pub fn serving_rule_text(&self) -> Option<&str> {
-        self.serving_node()?.rule_text()
+    pub fn write_target_rule_text(&self) -> Option<&str> {
+        self.write_target_node()?.sync_rule_text()
     }
 
     /// The active rule there; None if the lab doesn't understand it.
-    pub fn serving_rule(&self) -> Option<SyncRule> {
-        SyncRule::from_setting(self.serving_rule_text()?)
+    pub fn write_target_rule(&self) -> Option<SyncRule> {
+        SyncRule::from_setting(self.write_target_rule_text()?)
     }
 
     /// Commits that wait for a synchronous standby there, as the server last listed them: also those that wait only for a moment.
-    pub fn waiting(&self) -> &[WaitingCommit] {
-        self.serving_node().and_then(|n| n.sample.as_ref()).map_or(&[], |s| &s.waiting)
+    pub fn commits_awaiting_standby(&self) -> &[WaitingCommit] {
+        self.write_target_node().and_then(|n| n.sample.as_ref()).map_or(&[], |s| &s.waiting)
     }
 }
 
@@ -104,8 +104,8 @@ impl Model<'_> {
     /// The standbys that must confirm a commit there now: of those that count, the ones that hold it
     /// up (if none does, all that are needed); and if too few count, those that would have to connect.
     pub fn required_standbys(self) -> RequiredStandbys {
-        let Some(rule) = self.serving_rule().filter(SyncRule::is_on) else { return RequiredStandbys::default() };
-        let (k, asked) = (rule.needed() as usize, self.sync_candidates(&rule));
+        let Some(rule) = self.write_target_rule().filter(SyncRule::is_on) else { return RequiredStandbys::default() };
+        let (k, asked) = (rule.required_confirmations() as usize, self.sync_candidates(&rule));
         let answers = |c: &&SyncCandidate| c.state == Some(CandidateState::Healthy);
         let names = |all: Vec<&SyncCandidate>| all.into_iter().map(|c| c.name.clone()).collect();
         if let SyncRule::Any(..) = rule {
@@ -126,13 +126,13 @@ impl Model<'_> {
     /// The commits that have waited for long or that a fault holds, the longest wait first: those that the server lists, and those that
     /// the writer has no answer to. Whether a wait is long goes by its last known age: what has become of the commit since isn't known.
     pub fn blocked_commits(self) -> Vec<BlockedCommit> {
-        let Some(server) = self.serving_node() else { return Vec::new() };
-        let held = self.required_standbys().blocked || !server.answers();
+        let Some(server) = self.write_target_node() else { return Vec::new() };
+        let held = self.required_standbys().blocked || !server.is_responding();
         // The round trips to the standbys and to the client take time, too.
-        let long_us = BLOCKED_AFTER_US + self.shared.regions.farthest_us(&server.name);
+        let long_us = BLOCKED_AFTER_US + self.shared.regions.longest_round_trip_us(&server.name);
         let since_us = server.seen.map_or(0, |seen| self.shared.now.us_since(seen));
         let mut all: Vec<(BlockedCommit, bool)> = Vec::new();
-        for commit in still_waiting(server) {
+        for commit in commits_still_waiting(server) {
             let who = match commit.application.strip_prefix("replab writer ") {
                 Some(n) => format!("client {n}"),
                 None => format!("pid {}", commit.pid),
@@ -167,37 +167,37 @@ impl Model<'_> {
 
     /// Whether `waits` finds any, at less cost for callers that ask often.
     pub fn has_blocked_commits(self) -> bool {
-        let Some(server) = self.serving_node() else { return false };
-        let listed = still_waiting(server);
+        let Some(server) = self.write_target_node() else { return false };
+        let listed = commits_still_waiting(server);
         let (flights, long_us) =
-            (&self.writer.pulse.waiting, BLOCKED_AFTER_US + self.shared.regions.farthest_us(&server.name));
+            (&self.writer.pulse.waiting, BLOCKED_AFTER_US + self.shared.regions.longest_round_trip_us(&server.name));
         listed.iter().any(|commit| commit.age_us.unsigned_abs() > long_us)
             || flights.iter().any(|flight| flight.age_us > long_us)
             || (!flights.is_empty() && self.clients_are_blocked(server))
-            || (!listed.is_empty() && (!server.answers() || self.required_standbys().blocked))
+            || (!listed.is_empty() && (!server.is_responding() || self.required_standbys().blocked))
     }
 
     fn clients_are_blocked(self, server: &Node) -> bool {
-        !server.runs() || self.shared.links.is_cut(&LinkEnd::Client, &server.name.clone().into())
+        !server.is_running() || self.shared.links.is_cut(&LinkEnd::Client, &server.name.clone().into())
     }
 }
 
 /// The commits that a server lists as waiting. One that is down has lost its sessions: no commit waits there any more.
-fn still_waiting(server: &Node) -> &[WaitingCommit] {
+fn commits_still_waiting(server: &Node) -> &[WaitingCommit] {
     server.sample.as_ref().filter(|_| !server.is_down()).map_or(&[], |sample| &sample.waiting)
 }
 
 impl ModelMut<'_> {
     /// The clients may have left the server `before`. Commits that wait there keep waiting: the journal must not say that they returned.
     pub(in crate::model) fn leave_waiting_behind(&mut self, before: Option<&NodeName>) {
-        if self.serving() == before {
+        if self.write_target_name() == before {
             return;
         }
         let reported = std::mem::take(&mut self.reported_waiting);
-        let Some(old) = before.and_then(|n| self.node(n)).filter(|n| n.answers()) else { return };
-        let (name, waiting) = (&old.name, still_waiting(old).len() as u64);
+        let Some(old) = before.and_then(|n| self.node(n)).filter(|n| n.is_responding()) else { return };
+        let (name, waiting) = (&old.name, commits_still_waiting(old).len() as u64);
         if reported > 0 && waiting > 0 {
-            let (commits, wait) = (plural(waiting, "commit"), singular_or_plural(waiting, "waits", "wait"));
+            let (commits, wait) = (count_with_noun(waiting, "commit"), singular_or_plural(waiting, "waits", "wait"));
             let them = singular_or_plural(waiting, "it", "them");
             let text =
                 format!("{commits} still {wait} on {name}; the writer moved on and won't learn what becomes of {them}");

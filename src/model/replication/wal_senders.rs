@@ -29,7 +29,7 @@ impl<'a> SenderMatch<'a> {
     }
 
     /// Whether this row of the upstream's sample is surely the node's own.
-    pub fn is(self, row: &SenderRow) -> bool {
+    pub fn is_certainly_row(self, row: &SenderRow) -> bool {
         self.row().is_some_and(|own| std::ptr::eq(own, row))
     }
 }
@@ -39,20 +39,20 @@ impl<'a> Model<'a> {
     pub fn sender_of(self, upstream: &'a Node, node: &Node) -> SenderMatch<'a> {
         let Some(sample) = upstream.sample.as_ref() else { return SenderMatch::None };
         // While a node is being created, the connection with its name is the base backup.
-        let connected = node.answers() && node.receiver().is_some();
+        let connected = node.is_responding() && node.receiver().is_some();
         if node.name == upstream.name || (self.is_being_created(node) && !connected) {
             return SenderMatch::None;
         }
-        if self.streams_from_elsewhere(upstream, node) { SenderMatch::None } else { own_sender(sample, node) }
+        if self.streams_from_elsewhere(upstream, node) { SenderMatch::None } else { match_node_sender(sample, node) }
     }
 
     /// Whether the node surely streams from another server, by the slot of its name there. That proves nothing against
     /// the rows of an `upstream` that no longer answers; and behind a cut the connection that the node left lives on.
     fn streams_from_elsewhere(self, upstream: &Node, node: &Node) -> bool {
-        if !upstream.answers() || self.is_cut(&upstream.name, &node.name) {
+        if !upstream.is_responding() || self.is_link_cut(&upstream.name, &node.name) {
             return false;
         }
-        let other = self.upstream_of(node).filter(|other| other.name != upstream.name && other.answers());
+        let other = self.upstream_of(node).filter(|other| other.name != upstream.name && other.is_responding());
         let slots = other.and_then(|o| o.sample.as_ref()).map_or(&[][..], |s| &s.slots);
         slots.iter().any(|s| s.name == node.name.as_str() && s.pid.is_some())
     }
@@ -62,26 +62,26 @@ impl<'a> Model<'a> {
     }
 
     /// Other WAL senders with a node's name on its upstream.
-    pub fn namesakes(self, node: &Node) -> Vec<&'a SenderRow> {
+    pub fn other_senders_with_same_name(self, node: &Node) -> Vec<&'a SenderRow> {
         let Some(upstream) = self.group.upstream_of(node) else { return Vec::new() };
         upstream
             .senders()
-            .filter(|row| has_name(row, node.name.as_str()) && !self.sender_of(upstream, node).is(row))
+            .filter(|row| has_name(row, node.name.as_str()) && !self.sender_of(upstream, node).is_certainly_row(row))
             .collect()
     }
 
     /// WAL senders that the server's rule counts, but that no election can ask: those with a node's name
     /// that aren't its own, and for `*` those of no node. What they confirm need not be on any standby.
     pub fn foreign_senders(self, server: &'a Node) -> Vec<&'a SenderRow> {
-        let Some(rule) = server.rule_text().and_then(SyncRule::from_setting) else { return Vec::new() };
+        let Some(rule) = server.sync_rule_text().and_then(SyncRule::from_setting) else { return Vec::new() };
         let by_name = |r: &SenderRow| rule.names().iter().any(|n| n.eq_ignore_ascii_case(&r.name));
         let is_foreign = |r: &&SenderRow| match self.node_by_application_name(&r.name) {
-            Some(node) => !self.sender_of(server, node).is(r),
+            Some(node) => !self.sender_of(server, node).is_certainly_row(r),
             // If the rule lists the name itself, an election waits for its answer.
             None => !by_name(r),
         };
         // A connection that PostgreSQL passes over confirms nothing.
-        server.senders().filter(|r| rule.lists(&r.name) && is_candidate(r)).filter(is_foreign).collect()
+        server.senders().filter(|r| rule.matches_standby(&r.name) && is_candidate(r)).filter(is_foreign).collect()
     }
 
     /// Those of them that PostgreSQL counts now. Another may be next at any moment, so a durability guarantee requires that there are no `impostors`.
@@ -91,7 +91,7 @@ impl<'a> Model<'a> {
 
     /// A sentence or two for each name that counts on the server that the clients write to; none while that server doesn't answer.
     pub fn describe_foreign_senders(self) -> Vec<String> {
-        let Some(server) = self.serving_node().filter(|n| n.answers()) else { return Vec::new() };
+        let Some(server) = self.write_target_node().filter(|n| n.is_responding()) else { return Vec::new() };
         let mut names: Vec<&str> = self.counted_foreign_senders(server).iter().map(|r| r.name.as_str()).collect();
         names.sort_unstable();
         names.dedup();
@@ -152,7 +152,7 @@ pub(in crate::model) fn may_count(row: &SenderRow) -> bool {
     row.sync_state != SyncState::Potential && streams(row.state)
 }
 
-fn own_sender<'a>(sample: &'a Sample, node: &Node) -> SenderMatch<'a> {
+fn match_node_sender<'a>(sample: &'a Sample, node: &Node) -> SenderMatch<'a> {
     let name = node.name.as_str();
     let named = || sample.senders.iter().filter(move |r| has_name(r, name));
     let slot = sample.slots.iter().find(|s| s.name == name && !s.logical);

@@ -1,6 +1,6 @@
 //! The lab's clients leave connections free for the lab's own sessions: a server without a free one can't be observed.
 
-use crate::model::basics::text::plural;
+use crate::model::basics::text::count_with_noun;
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::{Effect, WriterPlan};
 use crate::model::{Lab, LabStage, Model};
@@ -9,16 +9,16 @@ use crate::model::{Lab, LabStage, Model};
 const RESERVED: u64 = 8;
 
 /// How many clients the server that they write to has connections for; None if its limits aren't known.
-pub fn free_connections(model: Model) -> Option<u32> {
+pub fn available_connection_count(model: Model) -> Option<u32> {
     let server = model.writer.plan.target.as_ref().and_then(|name| model.node(name))?;
     let [connections, ..] = server.sample.as_ref()?.limits?;
     u32::try_from(connections.saturating_sub(RESERVED).max(1)).ok()
 }
 
 /// The plan in a writer effect, and the number of that writer's group.
-pub fn writer_plan(effect: &mut Effect) -> Option<(usize, &mut WriterPlan)> {
+pub fn writer_plan_in_effect(effect: &mut Effect) -> Option<(usize, &mut WriterPlan)> {
     if let Effect::Of(group, effect) = effect {
-        return writer_plan(effect).map(|(_, plan)| (*group, plan));
+        return writer_plan_in_effect(effect).map(|(_, plan)| (*group, plan));
     }
     if let Effect::Writer(plan) = effect { Some((0, plan)) } else { None }
 }
@@ -27,14 +27,14 @@ pub fn writer_plan(effect: &mut Effect) -> Option<(usize, &mut WriterPlan)> {
 pub fn limit_clients(lab: &mut Lab) -> Vec<Effect> {
     let live = lab.shared.stage == LabStage::Live;
     lab.for_each_group(|model| {
-        let Some(available) = free_connections(model.view()).filter(|_| live) else { return Vec::new() };
+        let Some(available) = available_connection_count(model.view()).filter(|_| live) else { return Vec::new() };
         let clients = model.writer.plan.clients;
         let without = clients.saturating_sub(available);
         if std::mem::replace(&mut model.writer.over_limit, without) == without {
             return Vec::new();
         }
         if without > 0 {
-            let clients = plural(clients.into(), "client");
+            let clients = count_with_noun(clients.into(), "client");
             let text = format!(
                 "{without} of the {clients} can't connect: max_connections allows {available} in addition to the lab's own sessions"
             );

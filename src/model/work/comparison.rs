@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::NodeName;
 use crate::model::basics::terms::worded;
-use crate::model::basics::text::{micros, size};
+use crate::model::basics::text::{format_bytes, format_micros};
 use crate::model::basics::units::Dimension;
 
 worded! {
@@ -101,25 +101,25 @@ const COLUMNS: [(ComparisonColumn, &str, &str, Dimension); 22] = [
 ];
 
 impl ComparisonColumn {
-    fn row(self) -> &'static (Self, &'static str, &'static str, Dimension) {
+    fn definition(self) -> &'static (Self, &'static str, &'static str, Dimension) {
         COLUMNS.iter().find(|(column, ..)| *column == self).unwrap_or(&COLUMNS[0])
     }
 
     /// The short name, for a narrow column.
-    pub fn head(self) -> &'static str {
-        self.row().1
+    pub fn short_heading(self) -> &'static str {
+        self.definition().1
     }
 
     /// The long name.
     pub fn description(self) -> &'static str {
-        self.row().2
+        self.definition().2
     }
 
     /// A value with its unit.
     pub fn format_value(self, value: f64) -> String {
-        match self.row().3 {
-            Time => micros((value * 1e3).round().max(0.0) as u64),
-            Bytes => size(value.round().max(0.0) as u64),
+        match self.definition().3 {
+            Time => format_micros((value * 1e3).round().max(0.0) as u64),
+            Bytes => format_bytes(value.round().max(0.0) as u64),
             Count | Dimension::Text | Dimension::Lines if self == ComparisonColumn::Times => format!("{value:.1}"),
             Count | Dimension::Text | Dimension::Lines => format!("{value:.0}"),
         }
@@ -213,7 +213,7 @@ impl ComparisonTable {
     /// As plain text: a table, and the notes under it.
     pub fn lines(&self) -> Vec<String> {
         let columns = self.columns();
-        let heads = once(String::new()).chain(columns.iter().map(|column| column.head().to_owned()));
+        let heads = once(String::new()).chain(columns.iter().map(|column| column.short_heading().to_owned()));
         let row = |case: &ComparisonCase| {
             once(case.label.clone()).chain(columns.iter().map(|c| case.format_value(*c))).collect()
         };

@@ -29,7 +29,13 @@ pub struct RuleCoverage {
 impl RuleCoverage {
     /// Records a sample of the primary: its rule, the end of its WAL, whether writes were guaranteed under this same rule since the
     /// last sample (a standby that confirmed those has all before them), and whether every standby has flushed up to a position.
-    pub fn record_sample(&mut self, rule: &str, end: Lsn, guaranteed: bool, all_have: impl FnOnce(Lsn) -> bool) {
+    pub fn record_sample(
+        &mut self,
+        rule: &str,
+        wal_end: Lsn,
+        guaranteed: bool,
+        all_nodes_flushed: impl FnOnce(Lsn) -> bool,
+    ) {
         if self.rule != rule {
             rule.clone_into(&mut self.rule);
             self.state = CoverageState::Changed;
@@ -38,14 +44,14 @@ impl RuleCoverage {
             self.state = CoverageState::Covered;
         }
         self.state = match self.state {
-            CoverageState::Changed => CoverageState::Until(end),
-            CoverageState::Until(at) if all_have(at) => CoverageState::Covered,
+            CoverageState::Changed => CoverageState::Until(wal_end),
+            CoverageState::Until(at) if all_nodes_flushed(at) => CoverageState::Covered,
             state @ (CoverageState::Covered | CoverageState::Until(_)) => state,
         };
     }
 
     /// Another node is the primary. Returns whether its election covered all earlier guarantees.
-    pub fn primary_changed(&mut self) -> bool {
+    pub fn take_election_coverage(&mut self) -> bool {
         std::mem::replace(&mut self.state, CoverageState::Changed) == CoverageState::Covered
     }
 }
@@ -58,15 +64,18 @@ mod tests {
     fn coverage_returns_after_a_guaranteed_write_or_full_flush() {
         let mut rule_coverage = RuleCoverage::default();
         rule_coverage.record_sample("ANY 1 (s1, s2)", Lsn(10), true, |_| false);
-        assert!(rule_coverage.primary_changed(), "the first election is covered");
-        assert!(!rule_coverage.primary_changed(), "one right after it isn't");
+        assert!(rule_coverage.take_election_coverage(), "the first election is covered");
+        assert!(!rule_coverage.take_election_coverage(), "one right after it isn't");
         rule_coverage.record_sample("ANY 1 (s2)", Lsn(20), false, |_| true);
-        assert!(!rule_coverage.primary_changed(), "the target LSN is known only now");
+        assert!(!rule_coverage.take_election_coverage(), "the target LSN is known only now");
         rule_coverage.record_sample("ANY 1 (s2)", Lsn(30), false, |_| false);
         rule_coverage.record_sample("ANY 1 (s2)", Lsn(40), false, |at| at == Lsn(30));
-        assert!(rule_coverage.primary_changed(), "every standby had all there was");
+        assert!(rule_coverage.take_election_coverage(), "every standby had all there was");
         rule_coverage.record_sample("", Lsn(50), false, |_| true);
         rule_coverage.record_sample("FIRST 1 (s1)", Lsn(60), true, |_| false);
-        assert!(rule_coverage.primary_changed(), "a write guaranteed by the active rule covers the earlier ones");
+        assert!(
+            rule_coverage.take_election_coverage(),
+            "a write guaranteed by the active rule covers the earlier ones"
+        );
     }
 }

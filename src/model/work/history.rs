@@ -31,8 +31,9 @@ pub struct ChartPoint {
 
 impl ChartPoint {
     /// Merges a later point into one that stands for `count`. Of latencies and lags the worst stays visible, of throughput the mean.
-    fn merged(mut self, count: u32, other: &Self) -> Self {
-        self.commits_per_s = (self.commits_per_s * f64::from(count) + other.commits_per_s) / f64::from(count + 1);
+    fn merged(mut self, merged_count: u32, other: &Self) -> Self {
+        self.commits_per_s =
+            (self.commits_per_s * f64::from(merged_count) + other.commits_per_s) / f64::from(merged_count + 1);
         self.p50_us = self.p50_us.max(other.p50_us);
         self.p99_us = self.p99_us.max(other.p99_us);
         self.oldest_us = self.oldest_us.max(other.oldest_us);
@@ -61,7 +62,7 @@ pub struct ChartHistory {
 
 impl ChartHistory {
     pub fn push(&mut self, point: ChartPoint) {
-        self.push_to_whole(&point);
+        self.push_to_whole_run(&point);
         if self.last.len() == RECENT_POINTS {
             self.last.pop_front();
         }
@@ -69,16 +70,16 @@ impl ChartHistory {
     }
 
     /// The last `n` points, oldest first.
-    pub fn last(&self, n: usize) -> impl ExactSizeIterator<Item = &ChartPoint> {
+    pub fn last_points(&self, n: usize) -> impl ExactSizeIterator<Item = &ChartPoint> {
         self.last.range(self.last.len().saturating_sub(n)..)
     }
 
     /// The lab's whole run, oldest first, in at most 1,200 points.
-    pub fn whole(&self) -> impl Iterator<Item = &ChartPoint> {
+    pub fn whole_run_points(&self) -> impl Iterator<Item = &ChartPoint> {
         self.whole.iter().chain(self.pending.iter().map(|(point, _)| point))
     }
 
-    fn push_to_whole(&mut self, point: &ChartPoint) {
+    fn push_to_whole_run(&mut self, point: &ChartPoint) {
         let (sum, count) = match self.pending.take() {
             Some((sum, count)) => (sum.merged(count, point), count + 1),
             None => (point.clone(), 1),
@@ -120,7 +121,7 @@ mod tests {
             for n in 0..count {
                 history.push(point(n, if n == worst { 9_999 } else { 1 }));
             }
-            let whole: Vec<&ChartPoint> = history.whole().collect();
+            let whole: Vec<&ChartPoint> = history.whole_run_points().collect();
             prop_assert!(whole.len() <= MAX_RUN_POINTS && (count < MAX_RUN_POINTS as u64) <= (whole.len() as u64 == count));
             prop_assert_eq!(whole[0].at, Stamp(0));
             prop_assert!(whole.is_sorted_by_key(|p| p.at));
@@ -132,7 +133,7 @@ mod tests {
     fn throughput_is_the_mean() {
         let mut history = ChartHistory::default();
         (0..MAX_RUN_POINTS as u64).for_each(|n| history.push(point(n, 0)));
-        let whole: Vec<f64> = history.whole().map(|p| p.commits_per_s).collect();
+        let whole: Vec<f64> = history.whole_run_points().map(|p| p.commits_per_s).collect();
         assert_eq!((whole.len(), whole[0], whole[599]), (600, 0.5, 1_198.5));
     }
 }

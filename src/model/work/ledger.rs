@@ -48,17 +48,17 @@ pub fn count(ids: &WriteIds) -> u64 {
 }
 
 /// `a` without `b`, per client.
-pub fn minus(a: &WriteIds, b: &WriteIds) -> WriteIds {
+pub fn ids_difference(a: &WriteIds, b: &WriteIds) -> WriteIds {
     map_ranges(a, |client, set| b.get(client).map_or_else(|| set.clone(), |other| set.difference(other)))
 }
 
 /// The ids in both.
-pub fn and(a: &WriteIds, b: &WriteIds) -> WriteIds {
+pub fn ids_intersection(a: &WriteIds, b: &WriteIds) -> WriteIds {
     map_ranges(a, |client, set| b.get(client).map_or_else(Ranges::default, |other| set.intersection(other)))
 }
 
 /// The first few ids as ranges: `1: 5-9`.
-pub fn listed(ids: &WriteIds) -> String {
+pub fn format_first_ids(ids: &WriteIds) -> String {
     const SHOWN: usize = 4;
     let one = |client: &u32, (first, last): &(u64, u64)| {
         if first == last { format!("{client}: {first}") } else { format!("{client}: {first}-{last}") }
@@ -69,7 +69,7 @@ pub fn listed(ids: &WriteIds) -> String {
 }
 
 /// The ids in either.
-pub fn or(a: &WriteIds, b: &WriteIds) -> WriteIds {
+pub fn ids_union(a: &WriteIds, b: &WriteIds) -> WriteIds {
     let mut all = a.clone();
     add_all(&mut all, b);
     all
@@ -85,7 +85,7 @@ fn map_ranges(a: &WriteIds, f: impl Fn(&u32, &Ranges) -> Ranges) -> WriteIds {
     a.iter().map(|(client, set)| (*client, f(client, set))).filter(|(_, set)| !set.is_empty()).collect()
 }
 
-fn add(ids: &mut WriteIds, range: IdRange) {
+fn add_range(ids: &mut WriteIds, range: IdRange) {
     ids.entry(range.client).or_default().insert(range.first, range.last);
 }
 
@@ -137,7 +137,7 @@ impl Ledger {
     /// Adds writes, before they are sent.
     pub fn record_attempts(&mut self, ranges: &[IdRange]) {
         for range in ranges {
-            add(&mut self.tried, *range);
+            add_range(&mut self.tried, *range);
             self.counts.tried += range.last - range.first + 1;
         }
     }
@@ -150,40 +150,40 @@ impl Ledger {
                 Ack::Failed => (&mut self.failed, &mut self.counts.failed),
                 Ack::Unknown => (&mut self.unknown, &mut self.counts.unknown),
             };
-            add(set, *range);
+            add_range(set, *range);
             *total += range.last - range.first + 1;
             if *ack == Ack::Acked {
-                add(&mut self.fresh, *range);
+                add_range(&mut self.fresh, *range);
             }
         }
     }
 
     /// At a sample of the primary, decides whether the writes acknowledged since the last one are guaranteed. Returns whether any is.
-    pub fn resolve_guarantee(&mut self, guaranteed: bool) -> bool {
+    pub fn resolve_guarantee(&mut self, is_guaranteed: bool) -> bool {
         let fresh = std::mem::take(&mut self.fresh);
-        if guaranteed {
+        if is_guaranteed {
             add_all(&mut self.guaranteed, &fresh);
         }
-        guaranteed && !fresh.is_empty()
+        is_guaranteed && !fresh.is_empty()
     }
 
     /// Another node is the primary: whether writes acknowledged since the old one's last sample were guaranteed will never be known.
-    pub fn primary_moved(&mut self) {
+    pub fn record_primary_change(&mut self) {
         add_all(&mut self.open, &std::mem::take(&mut self.fresh));
     }
 
     /// Voids the guarantee of all writes so far, because an election doesn't cover them (`why`). Those
-    /// acknowledged since the last sample of the primary belong to them only after `primary_moved`.
+    /// acknowledged since the last sample of the primary belong to them only after `record_primary_change`.
     pub fn void_guarantees(&mut self, why: &str) {
-        let given = or(&std::mem::take(&mut self.guaranteed), &std::mem::take(&mut self.open));
+        let given = ids_union(&std::mem::take(&mut self.guaranteed), &std::mem::take(&mut self.open));
         if !given.is_empty() {
             add_all(self.voided.entry(why.to_owned()).or_default(), &given);
         }
     }
 
     /// Acknowledged writes of which it isn't known whether they were guaranteed.
-    pub fn undecided(&self) -> WriteIds {
-        or(&self.open, &self.fresh)
+    pub fn ids_with_unknown_guarantee(&self) -> WriteIds {
+        ids_union(&self.open, &self.fresh)
     }
 
     pub fn counts(&self) -> LedgerCounts {
@@ -195,10 +195,10 @@ impl Ledger {
     pub fn is_consistent(&self) -> bool {
         let answers = [&self.acked, &self.warned, &self.failed, &self.unknown];
         let total: u64 = answers.iter().map(|ids| count(ids)).sum();
-        let union = answers.iter().fold(WriteIds::new(), |all, ids| or(&all, ids));
+        let union = answers.iter().fold(WriteIds::new(), |all, ids| ids_union(&all, ids));
         let c = self.counts;
         count(&union) == total
-            && minus(&union, &self.tried).is_empty()
+            && ids_difference(&union, &self.tried).is_empty()
             && total == c.acked + c.acked_with_warning + c.failed + c.unknown
             && count(&self.tried) == c.tried
     }
@@ -244,7 +244,7 @@ mod tests {
                 failed: of(Some(Ack::Failed)), unknown: of(Some(Ack::Unknown)), pending: of(None),
             });
             prop_assert!(ledger.is_consistent());
-            prop_assert_eq!((count(&ledger.guaranteed), count(&ledger.undecided())), (guaranteed, fresh));
+            prop_assert_eq!((count(&ledger.guaranteed), count(&ledger.ids_with_unknown_guarantee())), (guaranteed, fresh));
         }
     }
 
@@ -259,10 +259,14 @@ mod tests {
         ledger.resolve_guarantee(true);
         acked(&mut ledger, 2);
         ledger.void_guarantees("the rule had changed");
-        assert_eq!((count(&ledger.guaranteed), count(&ledger.undecided())), (0, 1), "the last one is of the new rule");
-        ledger.primary_moved();
+        assert_eq!(
+            (count(&ledger.guaranteed), count(&ledger.ids_with_unknown_guarantee())),
+            (0, 1),
+            "the last one is of the new rule"
+        );
+        ledger.record_primary_change();
         ledger.void_guarantees("s2 was ahead");
-        assert_eq!((count(&ledger.guaranteed), count(&ledger.undecided())), (0, 0));
+        assert_eq!((count(&ledger.guaranteed), count(&ledger.ids_with_unknown_guarantee())), (0, 0));
         let ended: Vec<(&str, u64)> = ledger.voided.iter().map(|(why, ids)| (why.as_str(), count(ids))).collect();
         assert_eq!(ended, [("s2 was ahead", 1), ("the rule had changed", 1)]);
     }

@@ -2,7 +2,7 @@
 //! is known to have it, "unknown" if it was never answered; what each node has and lacks; and why that breaks no durability guarantee.
 
 use crate::model::NodeName;
-use crate::model::basics::text::{capitalize, joined, plural, singular_or_plural};
+use crate::model::basics::text::{capitalize, count_with_noun, joined, singular_or_plural};
 use crate::model::work::verdict::{Verdict, Verification};
 
 /// The severity of a part of the description.
@@ -19,25 +19,25 @@ pub enum LossSeverity {
 
 impl Verification {
     /// The parts of the sentence, each with its severity.
-    pub fn parts(&self) -> Vec<(LossSeverity, String)> {
+    pub fn loss_phrases(&self) -> Vec<(LossSeverity, String)> {
         let Some(primary) = self.primary.as_ref().filter(|_| self.evaluated) else {
             return vec![(LossSeverity::Info, "it is unknown whether writes are lost".to_owned())];
         };
         let mut parts = Vec::new();
-        parts.extend(self.split_brain_costs().map(|text| (LossSeverity::Missing, text)));
+        parts.extend(self.describe_split_brain_costs().map(|text| (LossSeverity::Missing, text)));
         let (stranded, rest) = (self.stranded, self.lost.saturating_sub(self.stranded));
         if self.lost == 0 {
             parts
                 .push((LossSeverity::Intact, format!("every acknowledged write of the lab's clients is on {primary}")));
         }
-        let reports_stranded = stranded > 0 && !self.is_in_split_brain_costs(primary);
+        let reports_stranded = stranded > 0 && !self.split_brain_explains_stranded(primary);
         // Only with the stranded ones it is the number that is missing on the primary.
         let together = reports_stranded && rest > 0 && !self.unread.is_empty();
         if rest > 0 {
-            parts.push(self.missing(primary, if together { self.lost } else { rest }));
+            parts.push(self.describe_missing_writes(primary, if together { self.lost } else { rest }));
         }
         if reports_stranded {
-            let many = if rest > 0 { stranded.to_string() } else { writes(stranded) };
+            let many = if rest > 0 { stranded.to_string() } else { format_acked_write_count(stranded) };
             let (are, on) = (singular_or_plural(stranded, "is", "are"), joined(self.held.keys(), " and "));
             let text = if together {
                 format!("{many} of them {are} on {on}")
@@ -52,14 +52,14 @@ impl Verification {
                 .push((LossSeverity::Info, format!("{} of them {were} acknowledged with a warning", self.lost_warned)));
         }
         parts.extend(self.missing_wal.as_ref().map(|wal| (LossSeverity::Missing, wal.describe(primary))));
-        parts.extend(self.unknown_outcomes().map(|text| (LossSeverity::Info, text)));
+        parts.extend(self.describe_unknown_outcomes().map(|text| (LossSeverity::Info, text)));
         if self.pending > 0 {
             parts.push((LossSeverity::Info, format!("{} still in progress and not checked", self.pending)));
         }
         parts
     }
 
-    fn unknown_outcomes(&self) -> Option<String> {
+    fn describe_unknown_outcomes(&self) -> Option<String> {
         let (there, are) = (self.unknown_present, singular_or_plural(self.unknown_present, "is", "are"));
         Some(match there + self.unknown_absent {
             0 => return None,
@@ -70,10 +70,12 @@ impl Verification {
     }
 
     /// Writes that no node was found to have: gone only if every node was read, and no write was in progress meanwhile.
-    fn missing(&self, primary: &NodeName, n: u64) -> (LossSeverity, String) {
-        let (writes, are) = (writes(n), singular_or_plural(n, "is", "are"));
+    fn describe_missing_writes(&self, primary: &NodeName, n: u64) -> (LossSeverity, String) {
+        let (writes, are) = (format_acked_write_count(n), singular_or_plural(n, "is", "are"));
         let elsewhere = match joined(&self.unread, " and ").as_str() {
-            _ if self.gone().is_some() => return (LossSeverity::Lost, format!("{writes} {are} lost")),
+            _ if self.count_writes_on_no_node().is_some() => {
+                return (LossSeverity::Lost, format!("{writes} {are} lost"));
+            }
             "" => ", nor on any other node".to_owned(),
             unread => format!("; {unread} could not be read and may still hold them"),
         };
@@ -81,7 +83,7 @@ impl Verification {
     }
 
     /// Acknowledged writes that no node has any more; None if a node wasn't read or writes were in progress meanwhile.
-    pub fn gone(&self) -> Option<u64> {
+    pub fn count_writes_on_no_node(&self) -> Option<u64> {
         let all_read = self.evaluated && self.unread.is_empty() && self.pending == 0;
         all_read.then(|| self.lost.saturating_sub(self.stranded))
     }
@@ -127,7 +129,7 @@ impl Verification {
     pub fn is_healthy(&self) -> bool {
         let missing =
             |(severity, _): (LossSeverity, String)| matches!(severity, LossSeverity::Missing | LossSeverity::Lost);
-        self.verdict == Verdict::Sound && !self.parts().into_iter().any(missing)
+        self.verdict == Verdict::Sound && !self.loss_phrases().into_iter().any(missing)
     }
 
     /// The reason if an unsafe election voided the guarantee: then the rule isn't to blame.
@@ -145,30 +147,30 @@ impl Verification {
     }
 
     /// What each choice between several primaries costs. Until one is chosen, all count.
-    fn split_brain_costs(&self) -> Option<String> {
+    fn describe_split_brain_costs(&self) -> Option<String> {
         let sides: Vec<(&NodeName, u64)> = self.sides.iter().map(|(name, side)| (name, side.acked_only)).collect();
         match sides[..] {
             [] | [_] => None,
             [(a, of_a), (b, of_b)] => {
-                let (writes, are) = (writes(of_b), singular_or_plural(of_b, "is", "are"));
+                let (writes, are) = (format_acked_write_count(of_b), singular_or_plural(of_b, "is", "are"));
                 Some(format!("two primaries. Keep {a}: {writes} of {b} {are} lost. Keep {b}: {of_a} of {a}"))
             }
             _ => {
-                let each = sides.iter().map(|(name, n)| format!("only {name} has {}", writes(*n)));
+                let each = sides.iter().map(|(name, n)| format!("only {name} has {}", format_acked_write_count(*n)));
                 Some(format!("{} primaries, and only one can keep its writes: {}", sides.len(), joined(each, ", ")))
             }
         }
     }
 
-    /// Whether the stranded writes are just those that only the other of two primaries has, which `split_brain_costs` has reported.
-    fn is_in_split_brain_costs(&self, primary: &NodeName) -> bool {
+    /// Whether the stranded writes are just those that only the other of two primaries has, which `describe_split_brain_costs` has reported.
+    fn split_brain_explains_stranded(&self, primary: &NodeName) -> bool {
         let other = self.sides.iter().find(|(name, _)| *name != primary);
         let other_side = other.filter(|_| self.sides.len() == 2 && self.sides.contains_key(primary));
         other_side.is_some_and(|(name, side)| side.acked_only == self.stranded && self.held.keys().all(|n| n == name))
     }
 
     /// What each node has and lacks of the acknowledged writes.
-    pub fn by_node(&self) -> impl Iterator<Item = (LossSeverity, String)> {
+    pub fn describe_writes_per_node(&self) -> impl Iterator<Item = (LossSeverity, String)> {
         self.nodes.iter().map(|(name, tally)| match (&tally.unreadable, tally.missing) {
             (Some(_), _) => (LossSeverity::Missing, format!("{name} not read")),
             (None, 0) => (LossSeverity::Info, format!("{name} {} present, 0 missing", tally.present)),
@@ -179,7 +181,7 @@ impl Verification {
     /// All parts, joined by semicolons; once a part has full stops, as sentences.
     pub fn describe_losses(&self) -> String {
         let mut all = String::new();
-        for (_, text) in self.parts() {
+        for (_, text) in self.loss_phrases() {
             match all.contains(". ") {
                 _ if all.is_empty() => all.push_str(&text),
                 true => all.push_str(&format!(". {}", capitalize(&text))),
@@ -190,6 +192,6 @@ impl Verification {
     }
 }
 
-fn writes(n: u64) -> String {
-    plural(n, "acknowledged write")
+fn format_acked_write_count(n: u64) -> String {
+    count_with_noun(n, "acknowledged write")
 }

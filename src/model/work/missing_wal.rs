@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::size;
+use crate::model::basics::text::format_bytes;
 use crate::model::{Group, NodeName};
 
 /// WAL that the primary lacks.
@@ -24,7 +24,7 @@ impl MissingWal {
         let least = if self.is_exact { "" } else { "at least " };
         format!(
             "the primary {primary} lacks {least}{} of the WAL that {} wrote, and whatever other programs committed in it",
-            size(self.bytes),
+            format_bytes(self.bytes),
             self.by
         )
     }

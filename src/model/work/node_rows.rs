@@ -42,11 +42,12 @@ pub struct ClusterReading {
 
 impl ClusterReading {
     /// Removes the rows of clients outside `own`, which came from other groups, and returns those that `node` had.
-    pub fn split_off_foreign(&mut self, own: &RangeInclusive<u32>, node: Option<&NodeName>) -> WriteIds {
+    pub fn take_other_groups_rows(&mut self, own_clients: &RangeInclusive<u32>, node: Option<&NodeName>) -> WriteIds {
         let mut foreign = WriteIds::new();
         for (name, reading) in &mut self.nodes {
             let NodeReading::Rows { present, .. } = reading else { continue };
-            let (ours, theirs) = std::mem::take(present).into_iter().partition(|(client, _)| own.contains(client));
+            let (ours, theirs) =
+                std::mem::take(present).into_iter().partition(|(client, _)| own_clients.contains(client));
             *present = ours;
             if Some(name) == node {
                 foreign = theirs;

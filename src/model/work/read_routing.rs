@@ -30,43 +30,45 @@ fn read_targets(model: Model, plan: &ReaderPlan) -> ReadTargets {
         generation: model.readers.generation,
         clients: plan.clients,
         per_second: plan.per_second,
-        nodes: servers(model, plan),
+        nodes: servers_to_read_from(model, plan),
         sticky: plan.route == ReadRoute::Sticky,
         written_at,
         region: plan.region.clone(),
     }
 }
 
-fn primary(model: Model<'_>) -> Option<&NodeName> {
+fn writable_primary(model: Model<'_>) -> Option<&NodeName> {
     model.group.primary_node().filter(|node| node.accepts_writes()).map(|node| &node.name)
 }
 
-fn servers(model: Model, plan: &ReaderPlan) -> Vec<NodeName> {
-    let standbys: Vec<&Node> = model.nodes.iter().filter(|node| node.answers() && node.is_standby()).collect();
+fn servers_to_read_from(model: Model, plan: &ReaderPlan) -> Vec<NodeName> {
+    let standbys: Vec<&Node> = model.nodes.iter().filter(|node| node.is_responding() && node.is_standby()).collect();
     let name = |node: &Node| node.name.clone();
     let found = match &plan.route {
         ReadRoute::Primary => Vec::new(),
-        ReadRoute::Node(node) => return model.node(node).filter(|node| node.answers()).map(name).into_iter().collect(),
+        ReadRoute::Node(node) => {
+            return model.node(node).filter(|node| node.is_responding()).map(name).into_iter().collect();
+        }
         ReadRoute::Standbys | ReadRoute::Sticky | ReadRoute::Token => standbys.into_iter().map(name).collect(),
-        ReadRoute::Nearest => nearest(model, &standbys, plan.region.as_ref()),
-        ReadRoute::Freshest => freshest(model, &standbys).into_iter().collect(),
+        ReadRoute::Nearest => nearest_standbys(model, &standbys, plan.region.as_ref()),
+        ReadRoute::Freshest => least_lagging_standby(model, &standbys).into_iter().collect(),
     };
     // Without a standby the primary serves the reads, as with `target_session_attrs=prefer-standby` (manual, libpq, "Parameter Key Words").
-    if found.is_empty() { primary(model).cloned().into_iter().collect() } else { found }
+    if found.is_empty() { writable_primary(model).cloned().into_iter().collect() } else { found }
 }
 
 /// All standbys that are as near as the nearest server; none if the primary is nearer.
-fn nearest(model: Model, standbys: &[&Node], from: Option<&RegionName>) -> Vec<NodeName> {
+fn nearest_standbys(model: Model, standbys: &[&Node], from: Option<&RegionName>) -> Vec<NodeName> {
     let distance_us = |name: &NodeName| match from.zip(model.shared.regions.region(name)) {
-        Some((from, there)) => model.shared.regions.between_regions_us(from, there),
-        None => model.shared.regions.to_clients_us(name),
+        Some((from, there)) => model.shared.regions.region_round_trip_us(from, there),
+        None => model.shared.regions.client_round_trip_us(name),
     };
     let names = standbys.iter().map(|node| &node.name);
-    let least = names.clone().chain(primary(model)).map(distance_us).min();
+    let least = names.clone().chain(writable_primary(model)).map(distance_us).min();
     names.filter(|name| Some(distance_us(name)) == least).cloned().collect()
 }
 
-fn freshest(model: Model, standbys: &[&Node]) -> Option<NodeName> {
+fn least_lagging_standby(model: Model, standbys: &[&Node]) -> Option<NodeName> {
     let behind = |node: &&&Node| model.standby_status(node).behind.unwrap_or(u64::MAX);
     let best = standbys.iter().min_by_key(behind)?;
     let now = standbys.iter().find(|node| model.readers.targets.nodes == [node.name.clone()]);

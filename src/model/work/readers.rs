@@ -174,19 +174,30 @@ pub struct ReadStats {
 
 impl ReadStats {
     /// A read that lacked so many writes, the oldest of them acknowledged so long before.
-    pub fn of_read(lacks: u64, oldest_us: u64) -> Self {
+    pub fn from_single_read(missing_writes: u64, oldest_missing_age_us: u64) -> Self {
         let mut by_age = vec![0; AFTER_US.len() + 2];
-        by_age[if lacks == 0 { 0 } else { 1 + AFTER_US.partition_point(|bound| *bound <= oldest_us) }] = 1;
-        Self { reads: 1, stale: u64::from(lacks > 0), most: lacks, oldest_us, by_age, ..Self::default() }
+        by_age[if missing_writes == 0 {
+            0
+        } else {
+            1 + AFTER_US.partition_point(|bound| *bound <= oldest_missing_age_us)
+        }] = 1;
+        Self {
+            reads: 1,
+            stale: u64::from(missing_writes > 0),
+            most: missing_writes,
+            oldest_us: oldest_missing_age_us,
+            by_age,
+            ..Self::default()
+        }
     }
 
     /// A read that lacked a write which the primary may lack, too: the write's client has not reconnected to a primary yet.
-    pub fn unevaluated() -> Self {
+    pub fn from_unevaluated_read() -> Self {
         Self { reads: 1, ..Self::default() }
     }
 
     /// How many reads could be evaluated.
-    pub fn evaluated(&self) -> u64 {
+    pub fn evaluated_read_count(&self) -> u64 {
         self.by_age.iter().sum()
     }
 
@@ -204,8 +215,8 @@ impl ReadStats {
 
     /// After how many microseconds this percentage of reads showed every acknowledged write, 0 for at
     /// once. None if there were too few reads, or writes were missing for longer than the last bound.
-    pub fn visible_after(&self, percent: u64) -> Option<u64> {
-        let (mut shown, evaluated) = (0, self.evaluated());
+    pub fn visibility_delay_us(&self, percent: u64) -> Option<u64> {
+        let (mut shown, evaluated) = (0, self.evaluated_read_count());
         let wanted = self.by_age.iter().position(|reads| {
             shown += reads;
             shown * 100 >= evaluated * percent
@@ -218,7 +229,7 @@ impl ReadStats {
 
     /// Percentage of stale reads; None if none could be evaluated.
     pub fn stale_percent(&self) -> Option<f64> {
-        let evaluated = self.evaluated();
+        let evaluated = self.evaluated_read_count();
         (evaluated > 0).then(|| self.stale as f64 * 100.0 / evaluated as f64)
     }
 }
@@ -273,7 +284,7 @@ impl Readers {
         };
     }
 
-    pub fn add_pulse(&mut self, now: Stamp, mut pulse: ReadPulse) {
+    pub fn record_read_metrics(&mut self, now: Stamp, mut pulse: ReadPulse) {
         if self.plan.is_none() || pulse.generation != self.generation {
             return;
         }
@@ -286,7 +297,7 @@ impl Readers {
             self.nodes.entry(node.clone()).or_default().add(tally);
             all.add(tally);
         }
-        self.recent.push_back((now, all.evaluated(), all.stale));
+        self.recent.push_back((now, all.evaluated_read_count(), all.stale));
         while self.recent.front().is_some_and(|(at, ..)| now.us_since(*at) > RECENT_US) {
             self.recent.pop_front();
         }
@@ -294,20 +305,20 @@ impl Readers {
     }
 
     /// Percentage of stale reads by the latest metrics; None while there are no readers.
-    pub fn stale_now(&self) -> Option<f64> {
+    pub fn current_stale_percent(&self) -> Option<f64> {
         let (_, reads, stale) = self.recent.back().filter(|_| self.plan.is_some())?;
         (*reads > 0).then(|| *stale as f64 * 100.0 / *reads as f64)
     }
 
     /// The sum of all servers.
-    pub fn all(&self) -> ReadStats {
+    pub fn total_stats(&self) -> ReadStats {
         let mut all = ReadStats::default();
         self.nodes.values().for_each(|tally| all.add(tally));
         all
     }
 
     /// Reads a second, by the latest metrics.
-    pub fn per_second(&self) -> f64 {
+    pub fn reads_per_second(&self) -> f64 {
         let reads: u64 = self.pulse.nodes.iter().map(|(_, tally)| tally.reads).sum();
         if self.pulse.interval_us == 0 { 0.0 } else { reads as f64 * 1e6 / self.pulse.interval_us as f64 }
     }
@@ -333,8 +344,8 @@ mod tests {
     fn visibility_delay_percentiles() {
         let mut tally = ReadStats::default();
         let mut read = |times: u64, lacks, oldest_us| {
-            (0..times).for_each(|_| tally.add(&ReadStats::of_read(lacks, oldest_us)));
-            [50, 99].map(|percent| tally.visible_after(percent))
+            (0..times).for_each(|_| tally.add(&ReadStats::from_single_read(lacks, oldest_us)));
+            [50, 99].map(|percent| tally.visibility_delay_us(percent))
         };
         assert_eq!(read(19, 0, 0), [None; 2], "too few");
         assert_eq!(read(41, 0, 0), [Some(0); 2]);

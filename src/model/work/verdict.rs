@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::{plural, pluralize, singular_or_plural};
+use crate::model::basics::text::{count_with_noun, pluralize, singular_or_plural};
 use crate::model::primaries::row_changes::WriterChanges;
-use crate::model::work::ledger::{Ledger, WriteIds, and, count, minus, or};
+use crate::model::work::ledger::{Ledger, WriteIds, count, ids_difference, ids_intersection, ids_union};
 use crate::model::work::missing_wal::MissingWal;
 use crate::model::work::node_rows::{ClusterReading, NodeReading};
 use crate::model::{NodeName, Stamp};
@@ -149,10 +149,10 @@ pub struct VerificationInput<'a> {
 
 /// Evaluates a reading of the nodes.
 pub fn evaluate(input: &VerificationInput<'_>) -> Verification {
-    let (acked, nodes) = (or(&input.ledger.acked, &input.ledger.warned), &input.reading.nodes);
+    let (acked, nodes) = (ids_union(&input.ledger.acked, &input.ledger.warned), &input.reading.nodes);
     let tally = |reading: &NodeReading| match reading {
         NodeReading::Rows { present, .. } => {
-            let missing = count(&minus(&acked, present));
+            let missing = count(&ids_difference(&acked, present));
             NodeTally { rows: count(present), present: count(&acked) - missing, missing, ..NodeTally::default() }
         }
         NodeReading::Unreadable(why) => NodeTally { unreadable: Some(why.clone()), ..NodeTally::default() },
@@ -163,11 +163,11 @@ pub fn evaluate(input: &VerificationInput<'_>) -> Verification {
         nodes: nodes.iter().map(|(name, r)| (name.clone(), tally(r))).collect(),
         unread: nodes.iter().filter(|(_, r)| r.rows().is_none()).map(|(name, _)| name.clone()).collect(),
         pending: input.ledger.counts().pending,
-        sides: sides(input, &acked),
+        sides: split_brain_sides(input, &acked),
         written: input.primary.and_then(|name| input.reading.written.get(name)).cloned(),
         ..Verification::default()
     };
-    match rows_that_count(input) {
+    match primary_rows(input) {
         Err(why) => result.verdict = Verdict::Unknown(why),
         Ok(present) => count_losses(input, present, &acked, &mut result),
     }
@@ -175,7 +175,7 @@ pub fn evaluate(input: &VerificationInput<'_>) -> Verification {
 }
 
 /// The rows that only one of several primaries has, for each.
-fn sides(input: &VerificationInput<'_>, acked: &WriteIds) -> BTreeMap<NodeName, SplitBrainSide> {
+fn split_brain_sides(input: &VerificationInput<'_>, acked: &WriteIds) -> BTreeMap<NodeName, SplitBrainSide> {
     if input.rivals.is_empty() {
         return BTreeMap::new();
     }
@@ -184,20 +184,20 @@ fn sides(input: &VerificationInput<'_>, acked: &WriteIds) -> BTreeMap<NodeName, 
     let side = |name: &&NodeName| {
         let own = rows(name)?;
         let others = names.iter().filter(|n| n != &name).filter_map(|n| rows(n));
-        let only = others.fold(own.clone(), |left, other| minus(&left, other));
-        Some(((*name).clone(), SplitBrainSide { acked_only: count(&and(&only, acked)), only }))
+        let only = others.fold(own.clone(), |left, other| ids_difference(&left, other));
+        Some(((*name).clone(), SplitBrainSide { acked_only: count(&ids_intersection(&only, acked)), only }))
     };
     names.iter().filter_map(side).collect()
 }
 
-fn rows_that_count<'a>(input: &VerificationInput<'a>) -> Result<&'a WriteIds, String> {
+fn primary_rows<'a>(input: &VerificationInput<'a>) -> Result<&'a WriteIds, String> {
     let name = input.primary.ok_or("there is no primary to read")?;
     let reading = input.reading.nodes.get(name).ok_or_else(|| format!("the primary {name} was not read"))?;
-    own_rows(input, reading).map_err(|why| format!("the primary {name} {why}"))
+    rows_if_from_this_lab(input, reading).map_err(|why| format!("the primary {name} {why}"))
 }
 
 /// A node's rows, or why they don't count: ids are the same in every lab, so they alone prove nothing.
-fn own_rows<'a>(input: &VerificationInput<'_>, reading: &'a NodeReading) -> Result<&'a WriteIds, String> {
+fn rows_if_from_this_lab<'a>(input: &VerificationInput<'_>, reading: &'a NodeReading) -> Result<&'a WriteIds, String> {
     match reading {
         NodeReading::Unreadable(why) => Err(format!("could not be read: {why}")),
         NodeReading::Rows { system_identifier: id, .. } if input.system_identifier.is_some_and(|own| own != *id) => {
@@ -209,35 +209,35 @@ fn own_rows<'a>(input: &VerificationInput<'_>, reading: &'a NodeReading) -> Resu
 }
 
 fn count_losses(input: &VerificationInput<'_>, present: &WriteIds, acked: &WriteIds, result: &mut Verification) {
-    let lost = minus(acked, present);
+    let lost = ids_difference(acked, present);
     result.lost = count(&lost);
-    result.lost_warned = count(&and(&lost, &input.ledger.warned));
-    result.unknown_present = count(&and(&input.ledger.unknown, present));
+    result.lost_warned = count(&ids_intersection(&lost, &input.ledger.warned));
+    result.unknown_present = count(&ids_intersection(&input.ledger.unknown, present));
     result.unknown_absent = count(&input.ledger.unknown) - result.unknown_present;
-    result.strays = count(&minus(present, &or(&input.ledger.tried, &input.now.tried)));
+    result.strays = count(&ids_difference(present, &ids_union(&input.ledger.tried, &input.now.tried)));
     for (name, reading) in &input.reading.nodes {
         if let (Some(own), Some(tally)) = (reading.rows(), result.nodes.get_mut(name)) {
-            tally.differing = count(&minus(own, present)) + count(&minus(present, own));
+            tally.differing = count(&ids_difference(own, present)) + count(&ids_difference(present, own));
         }
-        let held = own_rows(input, reading).map(|own| and(&lost, own)).unwrap_or_default();
+        let held = rows_if_from_this_lab(input, reading).map(|own| ids_intersection(&lost, own)).unwrap_or_default();
         if !held.is_empty() {
             result.held.insert(name.clone(), held);
         }
     }
-    result.count_stranded();
+    result.recount_stranded_writes();
     result.evaluated = true;
-    let ended = input.now.voided.iter().filter(|(_, ids)| count(&and(&lost, ids)) > 0);
+    let ended = input.now.voided.iter().filter(|(_, ids)| count(&ids_intersection(&lost, ids)) > 0);
     result.uncovered = ended.map(|(why, _)| why.clone()).collect();
-    result.lost_guaranteed = count(&and(&lost, &input.now.guaranteed));
+    result.lost_guaranteed = count(&ids_intersection(&lost, &input.now.guaranteed));
     result.asynchronous = !input.now.had_sync_rule;
-    result.verdict = verdict(input, present, &lost);
+    result.verdict = decide_verdict(input, present, &lost);
     result.lost_ids = lost;
 }
 
 impl Verification {
     /// What still holds once this node is gone or a copy of the present primary:
     /// writes that only it had are nowhere. None if that takes a new reading.
-    pub fn without(mut self, node: &NodeName, primary: Option<&NodeName>) -> Option<Self> {
+    pub fn without_node(mut self, node: &NodeName, primary: Option<&NodeName>) -> Option<Self> {
         let concerned = self.held.contains_key(node) || self.sides.contains_key(node) || self.unread.contains(node);
         // It was evaluated against a primary that isn't there any more.
         if self.primary.as_ref() == Some(node) || (concerned && self.primary.as_ref() != primary) {
@@ -250,27 +250,28 @@ impl Verification {
         if self.sides.len() < 2 {
             self.sides.clear();
         }
-        self.count_stranded();
+        self.recount_stranded_writes();
         Some(self)
     }
 
-    fn count_stranded(&mut self) {
-        self.stranded_ids = self.held.values().fold(WriteIds::new(), |all, held| or(&all, held));
+    fn recount_stranded_writes(&mut self) {
+        self.stranded_ids = self.held.values().fold(WriteIds::new(), |all, held| ids_union(&all, held));
         self.stranded = count(&self.stranded_ids);
     }
 }
 
-fn verdict(input: &VerificationInput<'_>, present: &WriteIds, lost: &WriteIds) -> Verdict {
-    let broken = count(&and(lost, &input.now.guaranteed));
-    let undecided = count(&and(lost, &input.now.undecided()));
-    let failed_but_present = count(&and(&input.ledger.failed, present));
+fn decide_verdict(input: &VerificationInput<'_>, present: &WriteIds, lost: &WriteIds) -> Verdict {
+    let broken = count(&ids_intersection(lost, &input.now.guaranteed));
+    let undecided = count(&ids_intersection(lost, &input.now.ids_with_unknown_guarantee()));
+    let failed_but_present = count(&ids_intersection(&input.ledger.failed, present));
     let mut findings = Vec::new();
     if broken > 0 {
         let (writes, were) = (pluralize(broken, "write"), singular_or_plural(broken, "was", "were"));
         findings.push(format!("{broken} lost {writes} {were} guaranteed by the synchronous rule"));
     }
     if failed_but_present > 0 {
-        let (writes, are) = (plural(failed_but_present, "write"), singular_or_plural(failed_but_present, "is", "are"));
+        let (writes, are) =
+            (count_with_noun(failed_but_present, "write"), singular_or_plural(failed_but_present, "is", "are"));
         findings.push(format!("{writes} that failed {are} present anyway"));
     }
     if !input.ledger.is_consistent() {
@@ -353,7 +354,7 @@ mod tests {
         let dead = NodeReading::Unreadable("connection refused".into());
         let v = verdict_of(&ledger_of((1, 10), false), &[("s1", rows(1, 7)), ("p", dead)]);
         let words = "3 acknowledged writes are not on s1; p could not be read and may still hold them";
-        assert_eq!((v.describe_losses().as_str(), v.parts()[0].0), (words, LossSeverity::Missing));
+        assert_eq!((v.describe_losses().as_str(), v.loss_phrases()[0].0), (words, LossSeverity::Missing));
         let dead = NodeReading::Unreadable("connection refused".into());
         let v = verdict_of(&ledger_of((1, 10), false), &[("s1", rows(1, 7)), ("s2", rows(1, 8)), ("p", dead)]);
         assert_eq!(v.describe_losses(), format!("{words}; 1 of them is on s2"), "as many as are missing on s1");
@@ -365,7 +366,7 @@ mod tests {
     #[test]
     fn loss_is_not_certain_while_writes_are_pending() {
         let mut ledger = ledger_of((1, 10), false);
-        let parts = |ledger: &Ledger| verdict_of(ledger, &[("s1", rows(1, 9)), ("p", rows(1, 9))]).parts();
+        let parts = |ledger: &Ledger| verdict_of(ledger, &[("s1", rows(1, 9)), ("p", rows(1, 9))]).loss_phrases();
         assert_eq!(parts(&ledger), [(LossSeverity::Lost, "1 acknowledged write is lost".to_owned())]);
         ledger.record_attempts(&[IdRange { client: 2, first: 1, last: 1 }]);
         let words = "1 acknowledged write is not on s1, nor on any other node";

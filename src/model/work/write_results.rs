@@ -21,14 +21,14 @@ pub fn on_acks(model: &mut ModelMut, answers: &[(IdRange, Ack)]) -> Vec<Effect> 
     for (writes, ack) in answers {
         model.group.writer.log.record(model.shared.now, *writes, Some(*ack));
     }
-    if !may_be_guaranteed(model.view()) {
+    if !commits_wait_for_sync_rule(model.view()) {
         model.ledger.resolve_guarantee(false);
     }
     Vec::new()
 }
 
 /// Records the writer's metrics, and adds a point to the charts.
-pub fn pulse(model: &mut ModelMut, pulse: WriterPulse) -> Vec<Effect> {
+pub fn record_writer_metrics(model: &mut ModelMut, pulse: WriterPulse) -> Vec<Effect> {
     let seconds = pulse.interval_us as f64 / 1e6;
     let behind = model.view().replication_status().into_iter().filter_map(|r| Some((r.name, r.behind?))).collect();
     model.group.history.push(ChartPoint {
@@ -38,7 +38,7 @@ pub fn pulse(model: &mut ModelMut, pulse: WriterPulse) -> Vec<Effect> {
         p99_us: pulse.p99_us,
         oldest_us: pulse.waiting.iter().map(|w| w.age_us).max().unwrap_or(0),
         behind,
-        stale: model.group.readers.stale_now(),
+        stale: model.group.readers.current_stale_percent(),
     });
     model.writer.pulse_at = model.shared.now;
     model.writer.pulse = pulse;
@@ -55,7 +55,7 @@ pub fn resolve_guarantee(model: &mut ModelMut) {
     let end = sample.wal;
     // If it isn't known which standby confirms, nothing is guaranteed.
     let clear = model.primary_node().is_some_and(|p| model.view().foreign_senders(p).is_empty());
-    let counts = same && is_primary && !changing && clear && may_be_guaranteed(model.view());
+    let counts = same && is_primary && !changing && clear && commits_wait_for_sync_rule(model.view());
     let guaranteed = model.ledger.resolve_guarantee(counts);
     if is_primary {
         let mut rule_coverage = std::mem::take(&mut model.rule_coverage);
@@ -67,10 +67,10 @@ pub fn resolve_guarantee(model: &mut ModelMut) {
 
 /// Whether the last sample showed a rule that the writer's commits wait for. The rule is the primary's: it guarantees nothing
 /// for writes that an old primary acknowledges, right after another was promoted or because `target` keeps the writer there.
-fn may_be_guaranteed(model: Model) -> bool {
+fn commits_wait_for_sync_rule(model: Model) -> bool {
     let writer = &model.writer;
     let there = writer.arrived == model.primary && writer.plan.target == model.primary;
-    writer.plan.level.waits() && there && model.sampled_rule.as_ref().is_some_and(|rule| !rule.is_empty())
+    writer.plan.level.waits_for_standbys() && there && model.sampled_rule.as_ref().is_some_and(|rule| !rule.is_empty())
 }
 
 /// Whether every other node of the lab has flushed the primary's WAL up to here, as the primary reports it.

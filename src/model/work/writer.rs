@@ -52,7 +52,7 @@ impl Writer {
     }
 
     /// Whether the ledger has all writes that were tried until then.
-    pub fn has_recorded(&self, until: Stamp) -> bool {
+    pub fn has_recorded_writes_until(&self, until: Stamp) -> bool {
         self.pulse_at.ms_since(until) >= RECORDED_MS
     }
 }

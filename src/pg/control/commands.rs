@@ -6,9 +6,9 @@ use std::time::Duration;
 use crate::model::nodes::standby_settings::AT_LEAST;
 use crate::model::work::ledger::WriteIds;
 use crate::model::work::node_rows::NodeReading;
-use crate::model::{Lsn, safe_text};
+use crate::model::{Lsn, escape_control_chars};
 use crate::pg::conf::Setting;
-use crate::pg::control::sample::identify;
+use crate::pg::control::sample::query_server_identity;
 use crate::pg::control::session::ServerIdentity;
 use crate::pg::control::{Control, ControlError};
 use crate::pg::quote::is_setting_name;
@@ -21,16 +21,16 @@ const SLOW_OPERATION_TIMEOUT: Duration = Duration::from_mins(1);
 impl Control {
     /// Runs statements in one round trip. The next sample reads everything again, because something was changed.
     pub async fn execute(&self, statements: &str) -> Result<(), ControlError> {
-        self.call(async |session| {
+        self.with_shared_session(async |session| {
             session.invalidate_cache();
-            session.batch(statements).await
+            session.execute_batch(statements).await
         })
         .await
     }
 
     /// The first column of each row of a query, safe for a terminal. NULLs are left out.
     pub async fn query_column(&self, query: &str) -> Result<Vec<String>, ControlError> {
-        self.call(async |session| session.texts(query).await).await
+        self.with_shared_session(async |session| session.query_first_column(query).await).await
     }
 
     /// The only value of a query.
@@ -53,7 +53,7 @@ impl Control {
         lab: &str,
         slots: &[&str],
     ) -> Result<(), ControlError> {
-        self.execute(&format!("{statements}\n{};\n{}", sql::mark(lab), sql::create_slots(slots))).await?;
+        self.execute(&format!("{statements}\n{};\n{}", sql::store_lab_identity(lab), sql::create_slots(slots))).await?;
         self.prefer_password(&passwords.control);
         Ok(())
     }
@@ -61,8 +61,8 @@ impl Control {
     /// Writes one heartbeat of a group. Fails with 25006 on a standby.
     pub async fn write_heartbeat(&self, group: usize, write_heartbeat: i64) -> Result<(), ControlError> {
         let id = i32::try_from(group).unwrap_or(0) + 1;
-        self.call(async |session| {
-            let tables = session.prepared().await?.tables.as_ref();
+        self.with_shared_session(async |session| {
+            let tables = session.prepared_statements().await?.tables.as_ref();
             let tables = tables.ok_or_else(|| ControlError::Malformed("this server has no lab tables".to_owned()))?;
             Ok(session.client.execute(&tables.beat, &[&write_heartbeat, &id]).await.map(drop)?)
         })
@@ -73,11 +73,11 @@ impl Control {
     /// one message are one, so each is a message of its own.
     pub async fn alter_system(&self, name: &str, value: Option<&str>) -> Result<(), ControlError> {
         if !is_setting_name(name) {
-            return Err(ControlError::Malformed(format!("`{}` can't be a setting's name", safe_text(name))));
+            return Err(ControlError::Malformed(format!("`{}` can't be a setting's name", escape_control_chars(name))));
         }
         let alter = sql::alter_system(name, value);
-        self.call(async |session| {
-            let (altered, reloaded) = tokio::join!(session.batch(&alter), session.batch(sql::RELOAD));
+        self.with_shared_session(async |session| {
+            let (altered, reloaded) = tokio::join!(session.execute_batch(&alter), session.execute_batch(sql::RELOAD));
             session.invalidate_cache();
             altered.and(reloaded)
         })
@@ -85,45 +85,50 @@ impl Control {
     }
 
     /// What ALTER SYSTEM has changed here among the settings that a standby may not have lower than its primary.
-    pub async fn altered_limits(&self) -> Result<Vec<Setting>, ControlError> {
-        Ok(self.query_column(&sql::altered(&AT_LEAST)).await?.iter().filter_map(|text| text.parse().ok()).collect())
+    pub async fn altered_limit_settings(&self) -> Result<Vec<Setting>, ControlError> {
+        Ok(self
+            .query_column(&sql::select_altered_settings(&AT_LEAST))
+            .await?
+            .iter()
+            .filter_map(|text| text.parse().ok())
+            .collect())
     }
 
     /// Sets `synchronous_standby_names`, reloads, and nudges. Commits that wait under the old rule are released only by a standby's next reply: up
     /// to 9.8 s later on an idle primary, 5 ms after a nudge (facts "Lag and detection").
-    pub async fn set_rule(&self, names: &str) -> Result<(), ControlError> {
+    pub async fn set_sync_standby_names(&self, names: &str) -> Result<(), ControlError> {
         self.alter_system("synchronous_standby_names", Some(names)).await?;
         self.execute(sql::NUDGE).await
     }
 
     /// Where the next WAL record goes, on a primary.
-    pub async fn insert_position(&self) -> Result<Lsn, ControlError> {
+    pub async fn wal_insert_lsn(&self) -> Result<Lsn, ControlError> {
         self.query_value(sql::INSERT_POSITION).await
     }
 
     /// How far a standby has received WAL; None: it doesn't stream.
-    pub async fn stream(&self) -> Result<Option<Lsn>, ControlError> {
+    pub async fn streamed_lsn(&self) -> Result<Option<Lsn>, ControlError> {
         Ok(self.query_column(sql::STREAM).await?.first().map(|at| at.parse().unwrap_or_default()))
     }
 
     /// Whether WAL senders of all these names stream.
-    pub async fn streams_to(&self, names: &[String]) -> Result<bool, ControlError> {
+    pub async fn is_streaming_to_all(&self, names: &[String]) -> Result<bool, ControlError> {
         let streaming = self.query_column(sql::STREAMING).await?;
         Ok(names.iter().all(|name| streaming.contains(name)))
     }
 
     /// Where `timeline` forked off its parent; None for timeline 1, which has none.
     pub async fn fork_point(&self, timeline: u32) -> Result<Option<Lsn>, ControlError> {
-        Ok(self.forks(timeline).await?.pop().map(|(_, at)| at))
+        Ok(self.ancestor_fork_points(timeline).await?.pop().map(|(_, at)| at))
     }
 
     /// Where the history of `timeline` left each of its ancestors, the oldest first: (ancestor, where).
-    pub async fn forks(&self, timeline: u32) -> Result<Vec<(u32, Lsn)>, ControlError> {
+    pub async fn ancestor_fork_points(&self, timeline: u32) -> Result<Vec<(u32, Lsn)>, ControlError> {
         let fork = |line: &String| {
             let mut fields = line.split_whitespace();
             Some((fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
         };
-        Ok(self.query_column(&sql::history(timeline)).await?.iter().filter_map(fork).collect())
+        Ok(self.query_column(&sql::read_timeline_history(timeline)).await?.iter().filter_map(fork).collect())
     }
 
     /// Whether the server still is a standby.
@@ -133,13 +138,16 @@ impl Control {
 
     /// A checkpoint, on a connection of its own.
     pub async fn checkpoint(&self) -> Result<(), ControlError> {
-        self.call_dedicated(SLOW_OPERATION_TIMEOUT, async |session| session.batch(sql::CHECKPOINT).await).await
+        self.with_dedicated_session(SLOW_OPERATION_TIMEOUT, async |session| {
+            session.execute_batch(sql::CHECKPOINT).await
+        })
+        .await
     }
 
     /// All writes that are visible here, and whose server this is. Both are read on one connection, so they come from the same server.
-    pub async fn read_rows(&self) -> Result<NodeReading, ControlError> {
-        self.call_dedicated(SLOW_OPERATION_TIMEOUT, async |session| {
-            let ServerIdentity { system_identifier, marker, .. } = identify(session).await?;
+    pub async fn read_visible_writes(&self) -> Result<NodeReading, ControlError> {
+        self.with_dedicated_session(SLOW_OPERATION_TIMEOUT, async |session| {
+            let ServerIdentity { system_identifier, marker, .. } = query_server_identity(session).await?;
             let mut present = WriteIds::new();
             for row in session.client.query(sql::LEDGER, &[]).await? {
                 let (client, first, last): (i32, i64, i64) = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);

@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::model::safe_text;
+use crate::model::escape_control_chars;
 use crate::pg::connect::ConnectError;
 
 /// An error or notice of the server (manual, "Error and Notice Message Fields"), safe for a terminal.
@@ -55,22 +55,22 @@ impl From<tokio_postgres::Error> for ControlError {
     fn from(error: tokio_postgres::Error) -> Self {
         if let Some(db) = error.as_db_error() {
             return Self::Server(Box::new(ServerError {
-                severity: safe_text(db.severity()),
-                code: safe_text(db.code().code()),
-                message: safe_text(db.message()),
-                detail: db.detail().map(safe_text),
-                routine: db.routine().map(safe_text).unwrap_or_default(),
+                severity: escape_control_chars(db.severity()),
+                code: escape_control_chars(db.code().code()),
+                message: escape_control_chars(db.message()),
+                detail: db.detail().map(escape_control_chars),
+                routine: db.routine().map(escape_control_chars).unwrap_or_default(),
             }));
         }
         let cause = std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string);
-        Self::Lost(safe_text(&cause))
+        Self::Lost(escape_control_chars(&cause))
     }
 }
 
 impl ControlError {
     pub(in crate::pg) fn from_connect_error(address: SocketAddr, why: ConnectError) -> Self {
         match why {
-            ConnectError::Unreachable(error) => Self::Connect(address, safe_text(&error.to_string())),
+            ConnectError::Unreachable(error) => Self::Connect(address, escape_control_chars(&error.to_string())),
             ConnectError::Refused(error) => Self::from(error).while_connecting(address),
         }
     }
@@ -81,7 +81,7 @@ impl ControlError {
     }
 
     /// The SQLSTATE, if the server gave one.
-    pub fn code(&self) -> Option<&str> {
+    pub fn sqlstate(&self) -> Option<&str> {
         match self {
             Self::Server(error) => Some(&error.code),
             _ => None,
@@ -90,12 +90,12 @@ impl ControlError {
 
     /// 28P01: the password is wrong, outdated, or not in force yet.
     pub fn is_wrong_password(&self) -> bool {
-        self.code() == Some("28P01")
+        self.sqlstate() == Some("28P01")
     }
 
     /// 53300: the server works, but has no free connection slot.
-    pub fn is_full(&self) -> bool {
-        self.code() == Some("53300")
+    pub fn is_too_many_connections(&self) -> bool {
+        self.sqlstate() == Some("53300")
     }
 
     /// Whether retrying is pointless: the server responds and refuses.

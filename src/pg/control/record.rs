@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use super::ControlError;
-use crate::model::safe_text;
+use crate::model::escape_control_chars;
 
 #[derive(Debug)]
 pub(super) struct RecordFields {
@@ -12,45 +12,47 @@ pub(super) struct RecordFields {
 
 impl RecordFields {
     pub(super) fn parse(text: &str) -> Result<Self, ControlError> {
-        split(text).map(|fields| Self { fields: fields.into_iter() }).ok_or_else(|| malformed(text))
+        split_record_fields(text)
+            .map(|fields| Self { fields: fields.into_iter() })
+            .ok_or_else(|| malformed_row_error(text))
     }
 
     /// The next field as text; None is NULL.
-    pub(super) fn text(&mut self) -> Result<Option<String>, ControlError> {
-        self.fields.next().ok_or_else(|| malformed("too few fields"))
+    pub(super) fn next_text(&mut self) -> Result<Option<String>, ControlError> {
+        self.fields.next().ok_or_else(|| malformed_row_error("too few fields"))
     }
 
     /// The next field, safe to show; NULL is empty.
-    pub(super) fn sanitized(&mut self) -> Result<String, ControlError> {
-        Ok(safe_text(&self.text()?.unwrap_or_default()))
+    pub(super) fn next_sanitized_text(&mut self) -> Result<String, ControlError> {
+        Ok(escape_control_chars(&self.next_text()?.unwrap_or_default()))
     }
 
     /// The next field as one of PostgreSQL's enumerated values; NULL is an unknown one.
-    pub(super) fn keyword<T: for<'a> From<&'a str>>(&mut self) -> Result<T, ControlError> {
-        Ok(self.text()?.unwrap_or_default().as_str().into())
+    pub(super) fn next_keyword<T: for<'a> From<&'a str>>(&mut self) -> Result<T, ControlError> {
+        Ok(self.next_text()?.unwrap_or_default().as_str().into())
     }
 
     /// The next field as a boolean; None is NULL.
-    pub(super) fn flag(&mut self) -> Result<Option<bool>, ControlError> {
-        Ok(self.text()?.map(|text| text == "t"))
+    pub(super) fn next_bool(&mut self) -> Result<Option<bool>, ControlError> {
+        Ok(self.next_text()?.map(|text| text == "t"))
     }
 
     /// The next field, parsed; None is NULL.
-    pub(super) fn read<T: FromStr>(&mut self) -> Result<Option<T>, ControlError> {
-        self.text()?.map(|text| text.parse().map_err(|_| malformed(&text))).transpose()
+    pub(super) fn parse_next<T: FromStr>(&mut self) -> Result<Option<T>, ControlError> {
+        self.next_text()?.map(|text| text.parse().map_err(|_| malformed_row_error(&text))).transpose()
     }
 
-    pub(super) fn required<T: FromStr>(&mut self) -> Result<T, ControlError> {
-        self.read()?.ok_or_else(|| malformed("NULL"))
+    pub(super) fn parse_next_non_null<T: FromStr>(&mut self) -> Result<T, ControlError> {
+        self.parse_next()?.ok_or_else(|| malformed_row_error("NULL"))
     }
 }
 
-fn malformed(text: &str) -> ControlError {
-    ControlError::Malformed(format!("malformed sample row: {}", safe_text(text)))
+fn malformed_row_error(text: &str) -> ControlError {
+    ControlError::Malformed(format!("malformed sample row: {}", escape_control_chars(text)))
 }
 
 /// In a quoted field quotes and backslashes are doubled. An empty field without quotes is NULL.
-fn split(text: &str) -> Option<Vec<Option<String>>> {
+fn split_record_fields(text: &str) -> Option<Vec<Option<String>>> {
     let inside = text.strip_prefix('(')?.strip_suffix(')')?;
     let (mut fields, mut field, mut quoted) = (Vec::new(), None::<String>, false);
     let mut chars = inside.chars().peekable();
@@ -88,11 +90,14 @@ mod tests {
     #[test]
     fn fields_are_read_in_order() {
         let mut row = RecordFields::parse(r#"(s1,7,,"",t,"a ""b\\c""")"#).unwrap();
-        assert_eq!(row.required::<String>(), Ok("s1".to_owned()));
-        assert_eq!(row.read::<i32>(), Ok(Some(7)));
-        assert_eq!((row.text(), row.text()), (Ok(None), Ok(Some(String::new()))));
-        assert_eq!((row.sanitized(), row.sanitized()), (Ok("t".to_owned()), Ok("a \"b\\c\"".to_owned())));
-        assert!(row.text().is_err());
+        assert_eq!(row.parse_next_non_null::<String>(), Ok("s1".to_owned()));
+        assert_eq!(row.parse_next::<i32>(), Ok(Some(7)));
+        assert_eq!((row.next_text(), row.next_text()), (Ok(None), Ok(Some(String::new()))));
+        assert_eq!(
+            (row.next_sanitized_text(), row.next_sanitized_text()),
+            (Ok("t".to_owned()), Ok("a \"b\\c\"".to_owned()))
+        );
+        assert!(row.next_text().is_err());
     }
 
     #[test]
@@ -101,15 +106,15 @@ mod tests {
             assert!(RecordFields::parse(text).is_err(), "{text}");
         }
         assert!(
-            RecordFields::parse("(x)").unwrap().required::<i32>().is_err()
-                && RecordFields::parse("(x,)").unwrap().read::<i32>().is_err()
+            RecordFields::parse("(x)").unwrap().parse_next_non_null::<i32>().is_err()
+                && RecordFields::parse("(x,)").unwrap().parse_next::<i32>().is_err()
         );
     }
 
     proptest! {
         #[test]
         fn records_round_trip(fields in prop::collection::vec(prop::option::of(".{0,6}"), 1..5)) {
-            prop_assert_eq!(split(&written(&fields)), Some(fields));
+            prop_assert_eq!(split_record_fields(&written(&fields)), Some(fields));
         }
 
         #[test]

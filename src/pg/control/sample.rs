@@ -11,7 +11,7 @@ use crate::model::nodes::sample::{
     LockWait, NodeSettings, ReceiverRow, Role, Sample, SenderRow, SlotRow, WaitingCommit,
 };
 use crate::model::nodes::standby_settings::AT_LEAST;
-use crate::model::{Lsn, safe_text};
+use crate::model::{Lsn, escape_control_chars};
 use crate::pg::control::record::RecordFields;
 use crate::pg::control::session::{ControlSession, SenderNames, ServerIdentity};
 use crate::pg::control::{Control, ControlError};
@@ -25,23 +25,25 @@ impl Control {
     pub async fn sample(&self) -> Result<Sample, ControlError> {
         let started = Instant::now();
         let attempt = async |session: &ControlSession| match take_sample(session).await {
-            Err(error) if error.code() == Some("55000") => take_sample(session).await,
+            Err(error) if error.sqlstate() == Some("55000") => take_sample(session).await,
             done => done,
         };
-        let mut sample = self.call(attempt).await?;
+        let mut sample = self.with_shared_session(attempt).await?;
         sample.took_us = started.elapsed().as_micros() as u64;
         Ok(sample)
     }
 
     /// Sessions that have waited for a lock for two seconds, if any. None on a standby.
-    pub async fn locked(&self) -> Result<Option<LockWait>, ControlError> {
-        let rows = self.call(async |session| session.rows(sql::LOCKED, read_locked).await).await?;
+    pub async fn long_lock_wait(&self) -> Result<Option<LockWait>, ControlError> {
+        let rows = self
+            .with_shared_session(async |session| session.query_mapped_rows(sql::LOCKED, parse_lock_wait).await)
+            .await?;
         Ok(rows.into_iter().next())
     }
 }
 
-fn read_locked(row: &Row) -> Result<LockWait, tokio_postgres::Error> {
-    let text = |column| row.try_get(column).map(safe_text);
+fn parse_lock_wait(row: &Row) -> Result<LockWait, tokio_postgres::Error> {
+    let text = |column| row.try_get(column).map(escape_control_chars);
     Ok(LockWait {
         waiting: row.try_get::<_, i64>(0)?.cast_unsigned(),
         table: text(1)?,
@@ -59,41 +61,45 @@ async fn take_sample(session: &ControlSession) -> Result<Sample, ControlError> {
         known.samples = turn.wrapping_add(1);
         (known.identity.clone(), known.timeline_is_inferred, turn)
     };
-    let row = session.client.query_one(&session.prepared().await?.sample, &[]);
+    let row = session.client.query_one(&session.prepared_statements().await?.sample, &[]);
     let Some(identity) = identity.filter(|_| !guessed || !turn.is_multiple_of(IDENTITY_REFRESH_SAMPLES)) else {
         let (row, identity) = tokio::join!(row, refresh_identity(session));
-        return finish(session, &row?, &identity?).await;
+        return complete_sample(session, &row?, &identity?).await;
     };
     let row = row.await?;
     let guessed = session.cache().timeline_is_inferred;
-    let sample = finish(session, &row, &identity).await?;
+    let sample = complete_sample(session, &row, &identity).await?;
     if guessed || !session.cache().timeline_is_inferred {
         return Ok(sample);
     }
     // Its stream has just ended: the timeline that was read at connect may be outdated.
-    finish(session, &row, &refresh_identity(session).await?).await
+    complete_sample(session, &row, &refresh_identity(session).await?).await
 }
 
 async fn refresh_identity(session: &ControlSession) -> Result<ServerIdentity, ControlError> {
-    let identity = identify(session).await?;
+    let identity = query_server_identity(session).await?;
     session.cache().identity = Some(identity.clone());
     Ok(identity)
 }
 
 /// Puts the row and what was known together. After each reload of the server's files this takes one more round trip.
-async fn finish(session: &ControlSession, row: &Row, identity: &ServerIdentity) -> Result<Sample, ControlError> {
-    let loaded: i64 = get(row, 15)?;
+async fn complete_sample(
+    session: &ControlSession,
+    row: &Row,
+    identity: &ServerIdentity,
+) -> Result<Sample, ControlError> {
+    let loaded: i64 = column_value(row, 15)?;
     let known = session.cache().level.clone();
     let level = match known {
         Some((when, level)) if when == loaded => level,
         _ => {
-            let found = session.client.query_one(&session.prepared().await?.default_level, &[]).await?;
-            let level = sanitized(&found, 0)?;
+            let found = session.client.query_one(&session.prepared_statements().await?.default_level, &[]).await?;
+            let level = sanitized_column(&found, 0)?;
             session.cache().level = Some((loaded, level.clone()));
             level
         }
     };
-    let names = names_of(session, row).await?;
+    let names = wal_sender_names(session, row).await?;
     let (sample, guessed) = read_sample(row, identity, level, &names)?;
     session.cache().timeline_is_inferred = guessed;
     Ok(sample)
@@ -101,14 +107,17 @@ async fn finish(session: &ControlSession, row: &Row, identity: &ServerIdentity) 
 
 /// The names of the WAL senders in a row. A name never changes, and finding it among all backends costs more than the senders themselves: so names
 /// are read only when a new sender appears. One that is gone by then has no name.
-async fn names_of(session: &ControlSession, row: &Row) -> Result<SenderNames, ControlError> {
-    let pids = rows(row, 7, |text| RecordFields::parse(text)?.required::<i32>())?;
+async fn wal_sender_names(session: &ControlSession, row: &Row) -> Result<SenderNames, ControlError> {
+    let pids = parse_array_column(row, 7, |text| RecordFields::parse(text)?.parse_next_non_null::<i32>())?;
     let mut names = session.cache().names.clone();
     names.retain(|pid, _| pids.contains(pid));
     if !pids.iter().all(|pid| names.contains_key(pid)) {
-        let statement = &session.prepared().await?.sender_names;
+        let statement = &session.prepared_statements().await?.sender_names;
         let found = session.client.query(statement, &[]).await?;
-        names = found.iter().map(|row| Ok((get(row, 0)?, sanitized(row, 1)?))).collect::<Result<_, ControlError>>()?;
+        names = found
+            .iter()
+            .map(|row| Ok((column_value(row, 0)?, sanitized_column(row, 1)?)))
+            .collect::<Result<_, ControlError>>()?;
         // Another sender may just be starting: it has no name yet, and must not be remembered without one.
         names.retain(|pid, _| pids.contains(pid));
     }
@@ -116,8 +125,8 @@ async fn names_of(session: &ControlSession, row: &Row) -> Result<SenderNames, Co
     Ok(names)
 }
 
-pub(super) async fn identify(session: &ControlSession) -> Result<ServerIdentity, ControlError> {
-    let statements = session.prepared().await?;
+pub(super) async fn query_server_identity(session: &ControlSession) -> Result<ServerIdentity, ControlError> {
+    let statements = session.prepared_statements().await?;
     let marker = async {
         match &statements.tables {
             Some(tables) => session.client.query_opt(&tables.marker, &[]).await,
@@ -126,33 +135,40 @@ pub(super) async fn identify(session: &ControlSession) -> Result<ServerIdentity,
     };
     let row = async { session.client.query_one(&statements.identity, &[&&AT_LEAST[..]]).await };
     let (row, marker) = tokio::try_join!(row, marker)?;
-    let received = get::<Option<String>>(&row, 3)?.and_then(|file| timeline_of(&file)).unwrap_or(0);
+    let received = column_value::<Option<String>>(&row, 3)?.and_then(|file| timeline_of(&file)).unwrap_or(0);
     Ok(ServerIdentity {
-        system_identifier: get::<i64>(&row, 0)?.cast_unsigned(),
-        start_epoch_us: get(&row, 1)?,
-        timeline: get::<Option<i32>>(&row, 2)?.map_or(0, i32::cast_unsigned).max(received),
-        limits: get::<Vec<i64>>(&row, 4)?.try_into().ok().map(|limits: [i64; 5]| limits.map(i64::cast_unsigned)),
-        marker: marker.map(|row| sanitized(&row, 0)).transpose()?,
+        system_identifier: column_value::<i64>(&row, 0)?.cast_unsigned(),
+        start_epoch_us: column_value(&row, 1)?,
+        timeline: column_value::<Option<i32>>(&row, 2)?.map_or(0, i32::cast_unsigned).max(received),
+        limits: column_value::<Vec<i64>>(&row, 4)?
+            .try_into()
+            .ok()
+            .map(|limits: [i64; 5]| limits.map(i64::cast_unsigned)),
+        marker: marker.map(|row| sanitized_column(&row, 0)).transpose()?,
     })
 }
 
-fn get<'a, T: FromSql<'a>>(row: &'a Row, column: usize) -> Result<T, ControlError> {
+fn column_value<'a, T: FromSql<'a>>(row: &'a Row, column: usize) -> Result<T, ControlError> {
     row.try_get(column).map_err(|error| {
-        ControlError::Malformed(format!("column {column} of a sample: {}", safe_text(&error.to_string())))
+        ControlError::Malformed(format!("column {column} of a sample: {}", escape_control_chars(&error.to_string())))
     })
 }
 
 /// A text, safe for a terminal.
-fn sanitized(row: &Row, column: usize) -> Result<String, ControlError> {
-    get(row, column).map(safe_text)
+fn sanitized_column(row: &Row, column: usize) -> Result<String, ControlError> {
+    column_value(row, column).map(escape_control_chars)
 }
 
-fn lsn(row: &Row, column: usize) -> Result<Option<Lsn>, ControlError> {
-    Ok(get::<Option<PgLsn>>(row, column)?.map(|lsn| Lsn(lsn.into())))
+fn lsn_column(row: &Row, column: usize) -> Result<Option<Lsn>, ControlError> {
+    Ok(column_value::<Option<PgLsn>>(row, column)?.map(|lsn| Lsn(lsn.into())))
 }
 
-fn rows<T>(row: &Row, column: usize, read: impl Fn(&str) -> Result<T, ControlError>) -> Result<Vec<T>, ControlError> {
-    get::<Vec<String>>(row, column)?.iter().map(|text| read(text)).collect()
+fn parse_array_column<T>(
+    row: &Row,
+    column: usize,
+    read: impl Fn(&str) -> Result<T, ControlError>,
+) -> Result<Vec<T>, ControlError> {
+    column_value::<Vec<String>>(row, column)?.iter().map(|text| read(text)).collect()
 }
 
 /// The sample, and whether its timeline is only that of the [`ServerIdentity`].
@@ -162,14 +178,16 @@ fn read_sample(
     synchronous_commit: String,
     names: &SenderNames,
 ) -> Result<(Sample, bool), ControlError> {
-    let role = if get(row, 0)? { Role::Standby } else { Role::Primary };
-    let receiver = get::<Option<String>>(row, 8)?.map(|text| receiver(&text)).transpose()?;
-    let mut senders: Vec<SenderRow> = rows(row, 7, |text| sender(text, names))?.into_iter().flatten().collect();
-    let (mut slots, mut waiting) = (rows(row, 9, slot)?, rows(row, 10, waiting)?);
+    let role = if column_value(row, 0)? { Role::Standby } else { Role::Primary };
+    let receiver = column_value::<Option<String>>(row, 8)?.map(|text| parse_receiver_row(&text)).transpose()?;
+    let mut senders: Vec<SenderRow> =
+        parse_array_column(row, 7, |text| parse_sender_row(text, names))?.into_iter().flatten().collect();
+    let (mut slots, mut waiting) =
+        (parse_array_column(row, 9, parse_slot_row)?, parse_array_column(row, 10, parse_waiting_commit)?);
     senders.sort_by_key(|s| s.pid);
     slots.sort_by(|a, b| a.name.cmp(&b.name));
     waiting.sort_by_key(|w| Reverse(w.age_us));
-    let written = get::<Option<String>>(row, 6)?.and_then(|file| timeline_of(&file));
+    let written = column_value::<Option<String>>(row, 6)?.and_then(|file| timeline_of(&file));
     let streamed = receiver.as_ref().and_then(|r| r.received_tli).map(i32::cast_unsigned);
     let sure = written.or(streamed);
     let sample = Sample {
@@ -177,23 +195,23 @@ fn read_sample(
         timeline: sure.unwrap_or(identity.timeline),
         system_identifier: identity.system_identifier,
         lab_marker: identity.marker.clone(),
-        wal: lsn(row, 1)?.unwrap_or_default(),
-        flushed: lsn(row, 2)?,
-        replayed: lsn(row, 3)?,
-        replay_paused: get(row, 4)?,
-        replay_age_us: get(row, 5)?,
+        wal: lsn_column(row, 1)?.unwrap_or_default(),
+        flushed: lsn_column(row, 2)?,
+        replayed: lsn_column(row, 3)?,
+        replay_paused: column_value(row, 4)?,
+        replay_age_us: column_value(row, 5)?,
         start_epoch_us: identity.start_epoch_us,
         senders,
         receiver,
         slots,
         waiting,
         settings: NodeSettings {
-            synchronous_standby_names: sanitized(row, 11)?,
+            synchronous_standby_names: sanitized_column(row, 11)?,
             synchronous_commit,
-            wal_sender_timeout_ms: milliseconds(get(row, 12)?)?,
-            wal_receiver_timeout_ms: milliseconds(get(row, 13)?)?,
-            wal_receiver_status_interval_ms: milliseconds(get(row, 14)?)?,
-            max_slot_wal_keep_bytes: bytes(get(row, 16)?)?,
+            wal_sender_timeout_ms: parse_milliseconds(column_value(row, 12)?)?,
+            wal_receiver_timeout_ms: parse_milliseconds(column_value(row, 13)?)?,
+            wal_receiver_status_interval_ms: parse_milliseconds(column_value(row, 14)?)?,
+            max_slot_wal_keep_bytes: parse_byte_limit(column_value(row, 16)?)?,
         },
         limits: identity.limits,
         took_us: 0,
@@ -207,75 +225,77 @@ fn timeline_of(wal_file: &str) -> Option<u32> {
 }
 
 /// A setting as `current_setting` prints it (`1min`, `64MB`, `0`), in microseconds or bytes.
-fn setting(text: &str, units: &Units) -> Result<u64, ControlError> {
+fn parse_setting_with_unit(text: &str, units: &Units) -> Result<u64, ControlError> {
     let number = if text == "0" { Some(0) } else { units::parse_quantity(text, units) };
-    number.ok_or_else(|| ControlError::Malformed(format!("`{}` is not a setting value with a unit", safe_text(text))))
+    number.ok_or_else(|| {
+        ControlError::Malformed(format!("`{}` is not a setting value with a unit", escape_control_chars(text)))
+    })
 }
 
-fn milliseconds(text: &str) -> Result<u64, ControlError> {
-    setting(text, units::TIMES).map(|us| us / 1_000)
+fn parse_milliseconds(text: &str) -> Result<u64, ControlError> {
+    parse_setting_with_unit(text, units::TIMES).map(|us| us / 1_000)
 }
 
 /// None for -1, which means no limit.
-fn bytes(text: &str) -> Result<Option<u64>, ControlError> {
-    if text == "-1" { Ok(None) } else { setting(text, units::SIZES).map(Some) }
+fn parse_byte_limit(text: &str) -> Result<Option<u64>, ControlError> {
+    if text == "-1" { Ok(None) } else { parse_setting_with_unit(text, units::SIZES).map(Some) }
 }
 
-fn sender(text: &str, names: &SenderNames) -> Result<Option<SenderRow>, ControlError> {
+fn parse_sender_row(text: &str, names: &SenderNames) -> Result<Option<SenderRow>, ControlError> {
     let mut row = RecordFields::parse(text)?;
-    let pid = row.required()?;
+    let pid = row.parse_next_non_null()?;
     let Some(name) = names.get(&pid) else { return Ok(None) };
     Ok(Some(SenderRow {
         name: name.clone(),
         pid,
-        state: row.keyword()?,
-        sync_state: row.keyword()?,
-        sent: row.read()?,
-        write: row.read()?,
-        flush: row.read()?,
-        replay: row.read()?,
-        write_lag_us: row.read()?,
-        flush_lag_us: row.read()?,
-        replay_lag_us: row.read()?,
-        reply_age_us: row.read()?,
+        state: row.next_keyword()?,
+        sync_state: row.next_keyword()?,
+        sent: row.parse_next()?,
+        write: row.parse_next()?,
+        flush: row.parse_next()?,
+        replay: row.parse_next()?,
+        write_lag_us: row.parse_next()?,
+        flush_lag_us: row.parse_next()?,
+        replay_lag_us: row.parse_next()?,
+        reply_age_us: row.parse_next()?,
     }))
 }
 
-fn receiver(text: &str) -> Result<ReceiverRow, ControlError> {
+fn parse_receiver_row(text: &str) -> Result<ReceiverRow, ControlError> {
     let mut row = RecordFields::parse(text)?;
-    let (status, host, port) = (row.keyword()?, row.sanitized()?, row.read::<i32>()?);
+    let (status, host, port) = (row.next_keyword()?, row.next_sanitized_text()?, row.parse_next::<i32>()?);
     Ok(ReceiverRow {
         status,
         sender: port.map_or_else(|| host.clone(), |port| format!("{host}:{port}")),
-        slot: row.text()?.map(|slot| safe_text(&slot)),
-        received_tli: row.read()?,
-        last_msg_age_us: row.read()?,
+        slot: row.next_text()?.map(|slot| escape_control_chars(&slot)),
+        received_tli: row.parse_next()?,
+        last_msg_age_us: row.parse_next()?,
     })
 }
 
-fn slot(text: &str) -> Result<SlotRow, ControlError> {
+fn parse_slot_row(text: &str) -> Result<SlotRow, ControlError> {
     let mut row = RecordFields::parse(text)?;
     Ok(SlotRow {
-        name: row.sanitized()?,
-        active: row.flag()? == Some(true),
-        restart: row.read()?,
-        wal_status: row.text()?.map(|status| status.as_str().into()),
-        kept_bytes: row.read()?,
-        safe_bytes: row.read()?,
-        invalidated: row.text()?.map(|why| safe_text(&why)),
-        pid: row.read()?,
-        logical: row.flag()? == Some(true),
-        copy: row.flag()?,
+        name: row.next_sanitized_text()?,
+        active: row.next_bool()? == Some(true),
+        restart: row.parse_next()?,
+        wal_status: row.next_text()?.map(|status| status.as_str().into()),
+        kept_bytes: row.parse_next()?,
+        safe_bytes: row.parse_next()?,
+        invalidated: row.next_text()?.map(|why| escape_control_chars(&why)),
+        pid: row.parse_next()?,
+        logical: row.next_bool()? == Some(true),
+        copy: row.next_bool()?,
     })
 }
 
-fn waiting(text: &str) -> Result<WaitingCommit, ControlError> {
+fn parse_waiting_commit(text: &str) -> Result<WaitingCommit, ControlError> {
     let mut row = RecordFields::parse(text)?;
     Ok(WaitingCommit {
-        pid: row.required()?,
-        age_us: row.read()?.unwrap_or_default(),
-        application: row.sanitized()?,
-        query: row.sanitized()?,
+        pid: row.parse_next_non_null()?,
+        age_us: row.parse_next()?.unwrap_or_default(),
+        application: row.next_sanitized_text()?,
+        query: row.next_sanitized_text()?,
     })
 }
 
@@ -286,20 +306,20 @@ mod tests {
     #[test]
     fn times_read_as_postgres_prints_them() {
         for (text, ms) in [("0", 0), ("1min", 60_000), ("2300ms", 2_300), ("10s", 10_000), ("1d", 86_400_000)] {
-            assert_eq!(milliseconds(text), Ok(ms), "{text}");
+            assert_eq!(parse_milliseconds(text), Ok(ms), "{text}");
         }
         for text in ["", "s", "-1", "1y"] {
-            assert!(milliseconds(text).is_err(), "{text}");
+            assert!(parse_milliseconds(text).is_err(), "{text}");
         }
     }
 
     #[test]
     fn sizes_read_as_postgres_prints_them() {
         for (text, size) in [("-1", None), ("0", Some(0)), ("64MB", Some(64 << 20)), ("1TB", Some(1 << 40))] {
-            assert_eq!(bytes(text), Ok(size), "{text}");
+            assert_eq!(parse_byte_limit(text), Ok(size), "{text}");
         }
         for text in ["", "MB", "64", "64MiB"] {
-            assert!(bytes(text).is_err(), "{text}");
+            assert!(parse_byte_limit(text).is_err(), "{text}");
         }
     }
 

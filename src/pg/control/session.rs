@@ -10,7 +10,7 @@ use tokio::sync::OnceCell;
 use tokio_postgres::{Client, Error, Row, SimpleQueryMessage, Statement, ToStatement};
 
 use super::ControlError;
-use crate::model::{locked, safe_text};
+use crate::model::{escape_control_chars, lock_ignoring_poison};
 use crate::pg::connect::PgConnection;
 use crate::pg::secret::Secret;
 use crate::pg::sql;
@@ -50,7 +50,7 @@ impl ControlSession {
         let work = async {
             match Self::log_in(address, password, sql::DATABASE).await {
                 // 3D000: a server that wasn't created from the template has no database `lab`.
-                Err(error) if error.code() == Some("3D000") => {
+                Err(error) if error.sqlstate() == Some("3D000") => {
                     Self::log_in(address, password, sql::MAINTENANCE_DATABASE).await
                 }
                 done => done,
@@ -68,21 +68,21 @@ impl ControlSession {
         Ok(Self { client, prepared: OnceCell::new(), subscribed: OnceCell::new(), cache: Mutex::default() })
     }
 
-    pub(super) async fn batch(&self, statements: &str) -> Result<(), ControlError> {
+    pub(super) async fn execute_batch(&self, statements: &str) -> Result<(), ControlError> {
         Ok(self.client.batch_execute(statements).await?)
     }
 
-    pub(super) async fn texts(&self, query: &str) -> Result<Vec<String>, ControlError> {
+    pub(super) async fn query_first_column(&self, query: &str) -> Result<Vec<String>, ControlError> {
         let answers = self.client.simple_query(query).await?;
         let rows = answers.iter().filter_map(|answer| match answer {
-            SimpleQueryMessage::Row(row) => row.get(0).map(safe_text),
+            SimpleQueryMessage::Row(row) => row.get(0).map(escape_control_chars),
             _ => None,
         });
         Ok(rows.collect())
     }
 
     /// The rows of a query, each as `read` turns it.
-    pub(super) async fn rows<T>(
+    pub(super) async fn query_mapped_rows<T>(
         &self,
         query: &(impl ToStatement + ?Sized),
         read: fn(&Row) -> Result<T, Error>,
@@ -91,14 +91,14 @@ impl ControlSession {
     }
 
     pub(super) fn cache(&self) -> MutexGuard<'_, SampleCache> {
-        locked(&self.cache)
+        lock_ignoring_poison(&self.cache)
     }
 
-    pub(super) async fn prepared(&self) -> Result<&PreparedStatements, ControlError> {
+    pub(super) async fn prepared_statements(&self) -> Result<&PreparedStatements, ControlError> {
         Ok(self.prepared.get_or_try_init(|| PreparedStatements::new(&self.client)).await?)
     }
 
-    pub(super) async fn subscribed(&self) -> Result<&(Statement, Statement), ControlError> {
+    pub(super) async fn subscription_statements(&self) -> Result<&(Statement, Statement), ControlError> {
         let prepare =
             async || tokio::try_join!(self.client.prepare(sql::SUBSCRIPTIONS), self.client.prepare(sql::BEATS));
         Ok(self.subscribed.get_or_try_init(prepare).await?)

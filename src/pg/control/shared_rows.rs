@@ -7,7 +7,7 @@ use tokio_postgres::{Error, Row};
 
 use crate::model::primaries::row_changes::WriterChanges;
 use crate::model::primaries::shared_rows::SharedRow;
-use crate::model::{NodeName, safe_text};
+use crate::model::{NodeName, escape_control_chars};
 use crate::pg::control::{Control, ControlError};
 use crate::pg::sql::shared_rows;
 
@@ -16,22 +16,23 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
 const UPDATE_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Control {
-    pub async fn items(&self) -> Result<Vec<SharedRow>, ControlError> {
-        self.call(async |session| session.rows(shared_rows::ALL, item).await).await
+    pub async fn read_shared_rows(&self) -> Result<Vec<SharedRow>, ControlError> {
+        self.with_shared_session(async |session| session.query_mapped_rows(shared_rows::ALL, parse_shared_row).await)
+            .await
     }
 
     /// Changes these rows in turn for `length`, on a connection of its own. Returns how many changes were made and how many were refused.
-    pub async fn change_for(
+    pub async fn update_rows_for_duration(
         &self,
         ids: &[i32],
         writer: &NodeName,
         length: Duration,
     ) -> Result<(u64, u64), ControlError> {
-        self.call_dedicated(length + QUERY_TIMEOUT, async |session| {
+        self.with_dedicated_session(length + QUERY_TIMEOUT, async |session| {
             let (end, mut applied, mut refused) = (Instant::now() + length, 0, 0);
             for id in ids.iter().cycle().take_while(|_| Instant::now() < end) {
-                match session.batch(&shared_rows::update(*id, writer)).await {
-                    Err(error) if error.code() == Some(shared_rows::REFUSED) => refused += 1,
+                match session.execute_batch(&shared_rows::update(*id, writer)).await {
+                    Err(error) if error.sqlstate() == Some(shared_rows::REFUSED) => refused += 1,
                     changed => changed.map(|()| applied += 1)?,
                 }
                 sleep(UPDATE_INTERVAL).await;
@@ -42,37 +43,43 @@ impl Control {
     }
 
     /// The changes of these rows from which no row here descends, by their versions' names.
-    pub async fn lost_changes(&self, ids: &[i32]) -> Result<Vec<String>, ControlError> {
-        self.call_dedicated(QUERY_TIMEOUT, async |session| session.texts(&shared_rows::lost(ids)).await).await
+    pub async fn lost_version_names(&self, ids: &[i32]) -> Result<Vec<String>, ControlError> {
+        self.with_dedicated_session(QUERY_TIMEOUT, async |session| {
+            session.query_first_column(&shared_rows::lost(ids)).await
+        })
+        .await
     }
 
     /// How often these rows were changed, by their own counters and by the journal.
-    pub async fn counted(&self, ids: &[i32]) -> Result<[u64; 2], ControlError> {
+    pub async fn count_row_changes(&self, ids: &[i32]) -> Result<[u64; 2], ControlError> {
         let found = self.query_value::<String>(&shared_rows::counted(ids)).await?;
         let numbers: Vec<u64> = found.split(' ').filter_map(|n| n.parse().ok()).collect();
         <[u64; 2]>::try_from(numbers).map_err(|_| ControlError::Malformed("no count".to_owned()))
     }
 
     /// How many changes of each server have arrived here, and how many of them are lost.
-    pub async fn written(&self) -> Result<Vec<WriterChanges>, ControlError> {
-        self.call_dedicated(QUERY_TIMEOUT, async |session| session.rows(shared_rows::WRITTEN, written).await).await
+    pub async fn changes_per_writer(&self) -> Result<Vec<WriterChanges>, ControlError> {
+        self.with_dedicated_session(QUERY_TIMEOUT, async |session| {
+            session.query_mapped_rows(shared_rows::WRITTEN, parse_writer_changes).await
+        })
+        .await
     }
 
     /// Writes a marker after all that was written here, and returns it.
-    pub async fn write_marker(&self, sender: &NodeName) -> Result<String, ControlError> {
+    pub async fn write_catch_up_token(&self, sender: &NodeName) -> Result<String, ControlError> {
         self.query_value(&shared_rows::write_marker(sender.as_str())).await
     }
 
     /// Whether this marker has arrived here.
-    pub async fn has_marker(&self, sender: &NodeName, mark: &str) -> Result<bool, ControlError> {
-        self.has_row(&shared_rows::has_marker(sender.as_str(), mark)).await
+    pub async fn has_catch_up_token(&self, sender: &NodeName, token: &str) -> Result<bool, ControlError> {
+        self.has_row(&shared_rows::has_marker(sender.as_str(), token)).await
     }
 
     /// Changes rows on this server only, without replicating them. Has a connection of its own, because the session gets an origin.
-    pub async fn repair(&self, text: &str) -> Result<(), ControlError> {
-        self.call_dedicated(QUERY_TIMEOUT, async |session| {
-            for text in shared_rows::SET_UP_ORIGIN.into_iter().chain([text]) {
-                session.batch(text).await?;
+    pub async fn execute_without_replication(&self, statements: &str) -> Result<(), ControlError> {
+        self.with_dedicated_session(QUERY_TIMEOUT, async |session| {
+            for text in shared_rows::SET_UP_ORIGIN.into_iter().chain([statements]) {
+                session.execute_batch(text).await?;
             }
             Ok(())
         })
@@ -80,14 +87,14 @@ impl Control {
     }
 }
 
-fn written(row: &Row) -> Result<WriterChanges, Error> {
+fn parse_writer_changes(row: &Row) -> Result<WriterChanges, Error> {
     let number = |column| row.try_get(column).map(i64::unsigned_abs);
-    Ok(WriterChanges { writer: safe_text(row.try_get(0)?), changes: number(1)?, lost: number(2)? })
+    Ok(WriterChanges { writer: escape_control_chars(row.try_get(0)?), changes: number(1)?, lost: number(2)? })
 }
 
-fn item(row: &Row) -> Result<SharedRow, Error> {
-    let text = |column| row.try_get(column).map(safe_text);
-    let maybe = |column| Ok::<_, Error>(row.try_get::<_, Option<&str>>(column)?.map(safe_text));
+fn parse_shared_row(row: &Row) -> Result<SharedRow, Error> {
+    let text = |column| row.try_get(column).map(escape_control_chars);
+    let maybe = |column| Ok::<_, Error>(row.try_get::<_, Option<&str>>(column)?.map(escape_control_chars));
     Ok(SharedRow {
         id: row.try_get(0)?,
         value: text(1)?,

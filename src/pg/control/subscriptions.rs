@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use tokio_postgres::{Error, Row};
 
+use crate::model::escape_control_chars;
 use crate::model::nodes::sample::{SubscriberSample, SubscriptionRow};
-use crate::model::safe_text;
 use crate::pg::control::{Control, ControlError};
 use crate::pg::sql;
 
@@ -22,9 +22,9 @@ impl Control {
     }
 
     /// What the server receives from others, by two queries at once.
-    pub async fn subscribed(&self) -> Result<SubscriberSample, ControlError> {
-        self.call(async |session| {
-            let (subscriptions, beats) = session.subscribed().await?;
+    pub async fn sample_subscriptions(&self) -> Result<SubscriberSample, ControlError> {
+        self.with_shared_session(async |session| {
+            let (subscriptions, beats) = session.subscription_statements().await?;
             let (rows, beats) =
                 tokio::try_join!(session.client.query(subscriptions, &[]), session.client.query(beats, &[]))?;
             let beat = |row: &Row| {
@@ -34,7 +34,7 @@ impl Control {
             let counts = |row: &Row| row.try_get::<_, &str>(3).is_ok_and(|text| text.contains("\"confl_"));
             Ok(SubscriberSample {
                 counts_conflicts: rows.iter().any(counts),
-                rows: rows.iter().map(row).collect::<Result<_, Error>>()?,
+                rows: rows.iter().map(parse_subscription_row).collect::<Result<_, Error>>()?,
                 beats_us: beats.iter().map(beat).collect::<Result<_, Error>>()?,
             })
         })
@@ -42,7 +42,7 @@ impl Control {
     }
 }
 
-fn row(row: &Row) -> Result<SubscriptionRow, Error> {
+fn parse_subscription_row(row: &Row) -> Result<SubscriptionRow, Error> {
     let counters: BTreeMap<String, serde_json::Value> =
         row.try_get::<_, Option<String>>(3)?.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
     let count = |name: &str| counters.get(name).and_then(serde_json::Value::as_u64).unwrap_or(0);
@@ -51,11 +51,11 @@ fn row(row: &Row) -> Result<SubscriptionRow, Error> {
         Some((name.strip_prefix("confl_")?.to_owned(), number))
     });
     Ok(SubscriptionRow {
-        name: safe_text(row.try_get(0)?),
+        name: escape_control_chars(row.try_get(0)?),
         enabled: row.try_get(1)?,
         running: row.try_get(2)?,
         errors: count("apply_error_count"),
         conflicts: conflicts.collect(),
-        origin: safe_text(row.try_get(4)?),
+        origin: escape_control_chars(row.try_get(4)?),
     })
 }

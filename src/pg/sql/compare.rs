@@ -18,13 +18,13 @@ pub const LOCAL: &str = "SET synchronous_commit = local";
 pub const INSERT: &str = "INSERT INTO public.compared (client, seq) VALUES ($1, $2)";
 /// Rows as text from the client.
 pub const COPY: &str = "COPY public.compared (client, seq) FROM STDIN";
-/// The rows. [`child`] reads what belongs to each.
+/// The rows. [`select_child_row`] reads what belongs to each.
 pub const PARENTS: &str = "SELECT id FROM public.compared ORDER BY id LIMIT 100";
 /// The same in one statement.
 pub const JOIN: &str =
     "SELECT a.id, b.seq FROM public.compared a JOIN public.compared b ON b.id = a.id + 1 ORDER BY a.id LIMIT 100";
 
-pub fn insert(row: i32) -> String {
+pub fn insert_row(row: i32) -> String {
     format!("INSERT INTO public.compared (client, seq) VALUES (0, {row})")
 }
 
@@ -39,7 +39,7 @@ pub fn copy_data() -> String {
 }
 
 /// What belongs to one row: here the next row.
-pub fn child(row: i32) -> String {
+pub fn select_child_row(row: i32) -> String {
     format!("SELECT seq FROM public.compared WHERE id = {}", row + 2)
 }
 
@@ -66,17 +66,17 @@ pub const SHARE: &str = "ALTER PUBLICATION replab ADD TABLE public.compared";
 /// Reverts [`SHARE`].
 pub const UNSHARE: &str = "ALTER PUBLICATION replab DROP TABLE public.compared";
 
-/// Publishes the table's changes for [`logical_bytes`].
+/// Publishes the table's changes for [`count_decoded_bytes`].
 pub const PUBLISH: &str = "CREATE PUBLICATION compared FOR TABLE public.compared";
 
 /// A slot for that, which ends with the session. The transaction must not have written anything.
-pub fn logical_slot(name: &str) -> String {
+pub fn create_temp_logical_slot(name: &str) -> String {
     format!("SELECT pg_create_logical_replication_slot({}, 'pgoutput', true)", literal(name))
 }
 
 /// How many bytes a subscriber would get from that slot.
-pub fn logical_bytes(name: &str) -> String {
-    let name = literal(name);
+pub fn count_decoded_bytes(slot: &str) -> String {
+    let name = literal(slot);
     format!(
         "SELECT sum(length(data)) FROM pg_logical_slot_get_binary_changes({name}, NULL, NULL, 'proto_version', '1', 'publication_names', 'compared')"
     )

@@ -10,7 +10,7 @@ SELECT file, line, says, means, subject, amiss FROM (
   FROM pg_file_settings f LEFT JOIN pg_settings s ON lower(s.name) = lower(f.name)
   WHERE f.error IS NOT NULL OR pending_restart OR (f.applied AND s.setting IS DISTINCT FROM s.boot_val)
   UNION ALL
-  SELECT 'standby.signal', NULL, 'an empty file', 'That it is there makes the server a standby.', 'High Availability / Standby Server Operation', ''
+  SELECT 'standby.signal', NULL, 'an empty file', 'The presence of this file makes the server a standby.', 'High Availability / Standby Server Operation', ''
   FROM pg_ls_dir('.') AS name WHERE name = 'standby.signal'
   UNION ALL
   SELECT 'command line', NULL, name || ' = ' || setting, short_desc, category, ''

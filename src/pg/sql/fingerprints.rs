@@ -15,7 +15,7 @@ const PARTS: u64 = 1_000;
 const FEW_PAGES: u64 = 1_000;
 
 /// The columns of the primary key with their types, the table's pages, and whether the types are PostgreSQL's own. NULLs where there is no key.
-pub fn key_of(table: &str) -> String {
+pub fn primary_key_query(table: &str) -> String {
     format!(
         "SELECT quote_ident(a.attname), format_type(a.atttypid, a.atttypmod), c.relpages, t.typnamespace = 'pg_catalog'::regnamespace \
          FROM pg_class c LEFT JOIN pg_index i ON i.indrelid = c.oid AND i.indisprimary \
@@ -50,9 +50,9 @@ pub struct Fingerprint {
 }
 
 impl Fingerprint {
-    /// For a table with these columns. `key`: the rows of [`key_of`].
+    /// For a table with these columns. `key`: the rows of [`primary_key_query`].
     pub fn new(table: &str, columns: &TableDefinition, key: &[Vec<Option<String>>]) -> Self {
-        let mut names = columns.names();
+        let mut names = columns.column_names();
         // The other server may have them in another order.
         names.sort_unstable();
         let row = format!("ROW({})::text", names.join(", "));
@@ -72,7 +72,7 @@ impl Fingerprint {
     }
 
     /// Where each part but the first begins.
-    pub fn bounds(&self) -> String {
+    pub fn part_bounds_query(&self) -> String {
         let Self { table, by, pages, .. } = self;
         let sample = if *pages > FEW_PAGES { " TABLESAMPLE SYSTEM (10)" } else { "" };
         format!(
@@ -82,15 +82,15 @@ impl Fingerprint {
     }
 
     /// The parts in batches of this size; a single batch if each batch would read the whole table.
-    pub fn batches(&self, bounds: &[String], parts: usize) -> Vec<Range<usize>> {
-        let (all, each) = (bounds.len() + 1, if self.has_key { parts.max(1) } else { usize::MAX });
+    pub fn part_batches(&self, bounds: &[String], parts_per_batch: usize) -> Vec<Range<usize>> {
+        let (all, each) = (bounds.len() + 1, if self.has_key { parts_per_batch.max(1) } else { usize::MAX });
         (0..all).step_by(each).map(|first| first..all.min(first.saturating_add(each))).collect()
     }
 
     /// Of each of these parts: its number, how many rows it has, and the sum of their hashes. Empty parts are missing.
-    pub fn parts(&self, bounds: &[String], parts: &Range<usize>) -> String {
+    pub fn part_checksums_query(&self, bounds: &[String], parts: &Range<usize>) -> String {
         let Self { table, row, by, kind, .. } = self;
-        let within = self.within(bounds, parts);
+        let within = self.part_range_condition(bounds, parts);
         let bounds: Vec<String> = bounds.iter().map(|bound| literal(bound)).collect();
         let part = if bounds.is_empty() {
             "0".to_owned()
@@ -101,9 +101,9 @@ impl Fingerprint {
     }
 
     /// The rows of a slice of a part: hash of the key, hash of the row, and how often it is there.
-    pub fn rows(&self, bounds: &[String], part: usize, slice: Slice) -> String {
+    pub fn row_hashes_query(&self, bounds: &[String], part: usize, slice: Slice) -> String {
         let Self { table, row, name, .. } = self;
-        let mut within = self.within(bounds, &(part..part + 1));
+        let mut within = self.part_range_condition(bounds, &(part..part + 1));
         if slice.count > 1 {
             within.push_str(&format!(" AND abs(hashtextextended({name}, 0) % {}) = {}", slice.count, slice.number));
         }
@@ -113,22 +113,22 @@ impl Fingerprint {
     }
 
     /// The rows of a part whose keys have these hashes: hash of the key, key, row, and how often it is there.
-    pub fn texts(&self, bounds: &[String], part: usize, keys: &[i64]) -> String {
+    pub fn row_texts_query(&self, bounds: &[String], part: usize, key_hashes: &[i64]) -> String {
         let Self { table, row, name, .. } = self;
-        let within = self.with_keys(bounds, part, keys);
+        let within = self.key_hash_condition(bounds, part, key_hashes);
         format!(
             "SELECT hashtextextended({name}, 0), {name}, {row}, count(*) FROM {table} WHERE {within} GROUP BY 1, 2, 3"
         )
     }
 
     /// The condition for the rows of a part whose keys have these hashes.
-    pub fn with_keys(&self, bounds: &[String], part: usize, keys: &[i64]) -> String {
-        let within = self.within(bounds, &(part..part + 1));
-        let keys: Vec<String> = keys.iter().map(ToString::to_string).collect();
+    pub fn key_hash_condition(&self, bounds: &[String], part: usize, key_hashes: &[i64]) -> String {
+        let within = self.part_range_condition(bounds, &(part..part + 1));
+        let keys: Vec<String> = key_hashes.iter().map(ToString::to_string).collect();
         format!("{within} AND hashtextextended({}, 0) = ANY ('{{{}}}')", self.name, keys.join(","))
     }
 
-    fn within(&self, bounds: &[String], parts: &Range<usize>) -> String {
+    fn part_range_condition(&self, bounds: &[String], parts: &Range<usize>) -> String {
         let Self { by, kind, .. } = self;
         let bound = |part: usize, operator| {
             Some(format!("{by} {operator} {}::{kind}", literal(bounds.get(part.checked_sub(1)?)?)))

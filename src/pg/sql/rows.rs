@@ -21,24 +21,24 @@ pub struct RowSelection {
 }
 
 impl RowSelection {
-    /// Reads the rows, for [`read`].
-    pub fn select(&self) -> String {
+    /// Reads the rows, for [`decode_selected_rows`].
+    pub fn select_sql(&self) -> String {
         let coded = |column| format!("translate(encode(convert_to({column}::text, 'UTF8'), 'base64'), E'\\n', '')");
         let texts: Vec<String> = self.columns.iter().map(coded).collect();
         format!("SELECT {} FROM {} WHERE {}", texts.join(", "), self.table, self.condition)
     }
 
     /// Replaces the rows by these.
-    pub fn replace(&self, rows: &TextRows) -> String {
-        format!("{}; {}", self.delete(), self.insert(rows))
+    pub fn replace_sql(&self, rows: &TextRows) -> String {
+        format!("{}; {}", self.delete_sql(), self.insert_sql(rows))
     }
 
-    pub fn delete(&self) -> String {
+    pub fn delete_sql(&self) -> String {
         format!("DELETE FROM {} WHERE {}", self.table, self.condition)
     }
 
     /// Inserts these; an empty text for none.
-    pub fn insert(&self, rows: &TextRows) -> String {
+    pub fn insert_sql(&self, rows: &TextRows) -> String {
         if rows.is_empty() {
             return String::new();
         }
@@ -50,8 +50,8 @@ impl RowSelection {
     }
 }
 
-/// Decodes what [`RowSelection::select`] returned. None: the response is damaged, and nothing may be written back.
-pub fn read(answer: &TextRows) -> Option<TextRows> {
+/// Decodes what [`RowSelection::select_sql`] returned. None: the response is damaged, and nothing may be written back.
+pub fn decode_selected_rows(answer: &TextRows) -> Option<TextRows> {
     let value = |coded: &Option<String>| match coded {
         Some(coded) => Some(Some(String::from_utf8(STANDARD.decode(coded).ok()?).ok()?)),
         None => Some(None),
@@ -67,11 +67,17 @@ mod tests {
     fn values_round_trip() {
         let rows =
             RowSelection { table: "t".into(), columns: vec!["id".into(), "\"Ä\"".into()], condition: "id = 1".into() };
-        assert!(rows.select().contains("(\"Ä\"::text, 'UTF8')") && rows.select().ends_with(" FROM t WHERE id = 1"));
-        assert_eq!(read(&vec![vec![Some("YQli".into()), None]]), Some(vec![vec![Some("a\tb".to_owned()), None]]));
-        assert_eq!(read(&vec![vec![Some("cut o…".into())]]), None);
-        assert_eq!(rows.replace(&Vec::new()), "DELETE FROM t WHERE id = 1; ");
-        let replace = rows.replace(&vec![vec![Some("1".into()), None], vec![Some("2".into()), Some("it's".into())]]);
+        assert!(
+            rows.select_sql().contains("(\"Ä\"::text, 'UTF8')") && rows.select_sql().ends_with(" FROM t WHERE id = 1")
+        );
+        assert_eq!(
+            decode_selected_rows(&vec![vec![Some("YQli".into()), None]]),
+            Some(vec![vec![Some("a\tb".to_owned()), None]])
+        );
+        assert_eq!(decode_selected_rows(&vec![vec![Some("cut o…".into())]]), None);
+        assert_eq!(rows.replace_sql(&Vec::new()), "DELETE FROM t WHERE id = 1; ");
+        let replace =
+            rows.replace_sql(&vec![vec![Some("1".into()), None], vec![Some("2".into()), Some("it's".into())]]);
         assert!(
             replace.ends_with("INSERT INTO t (id, \"Ä\") OVERRIDING SYSTEM VALUE VALUES ('1', NULL), ('2', 'it''s')"),
             "{replace}"

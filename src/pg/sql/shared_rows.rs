@@ -70,7 +70,7 @@ const MAX_CONFLICT_KEY: i32 = 1_000;
 /// The maximum number of groups: each has its own keys.
 const MAX_GROUPS: i32 = 26;
 /// The next key for a conflict. A key that was used before would mix up what became of two rows.
-pub fn next_key() -> String {
+pub fn next_conflict_key() -> String {
     format!("SELECT coalesce(max(item), 0) + 1 FROM replab.changes WHERE item <= {MAX_CONFLICT_KEY}")
 }
 /// How many changes of each server have arrived here, and from how many of them no row here descends. No rows on a standby, which is never queried.
@@ -80,21 +80,21 @@ WHERE current_setting('in_hot_standby') = 'off' GROUP BY 1 ORDER BY 1";
 /// How often these rows were changed, by their own counters and by the journal. A change that overwrites another takes that one's count with it; the
 /// journal's row for each change can't be lost.
 pub(in crate::pg) fn counted(ids: &[i32]) -> String {
-    let ids = array(ids);
+    let ids = id_array_literal(ids);
     format!(
         "SELECT (SELECT sum(changed) FROM replab.items WHERE id = ANY ({ids})) || ' ' || \
          (SELECT count(*) FROM replab.changes WHERE item = ANY ({ids}) AND made_from IS NOT NULL)"
     )
 }
 pub(in crate::pg) fn lost(ids: &[i32]) -> String {
-    format!("SELECT version FROM replab.lost WHERE item = ANY ({})", array(ids))
+    format!("SELECT version FROM replab.lost WHERE item = ANY ({})", id_array_literal(ids))
 }
 /// Makes a new primary skip keys that the old one may have issued and that other servers already have.
 pub const SKIP_ISSUED_KEYS: &str = "SELECT setval('replab.keys', nextval('replab.keys') + 1000)";
 
 /// The writers' statement: always a new row in `replab.writes`, and in the same transaction the changes that `mix` wants. A changed row's value
 /// names the write. A client's number shows its group (`CLIENTS_PER_GROUP`), and each group has its own keys.
-pub fn write(mix: Option<WriteMix>) -> String {
+pub fn writer_statement(mix: Option<WriteMix>) -> String {
     let Some(WriteMix { updates, deletes, rows }) = mix else { return super::INSERT.to_owned() };
     let changes = updates + deletes;
     format!(
@@ -148,15 +148,15 @@ pub fn delete(id: i32) -> String {
     format!("DELETE FROM replab.items WHERE id = {id}")
 }
 pub fn delete_all(ids: &[i32]) -> String {
-    format!("DELETE FROM replab.items WHERE {}", with_ids(ids))
+    format!("DELETE FROM replab.items WHERE {}", ids_condition(ids))
 }
-fn array(ids: &[i32]) -> String {
+fn id_array_literal(ids: &[i32]) -> String {
     let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
     format!("'{{{}}}'", ids.join(","))
 }
 /// The condition for rows with these keys.
-pub fn with_ids(ids: &[i32]) -> String {
-    format!("id = ANY ({})", array(ids))
+pub fn ids_condition(ids: &[i32]) -> String {
+    format!("id = ANY ({})", id_array_literal(ids))
 }
 
 /// Installs a conflict policy. One trigger fires only for changes from other servers (manual, ALTER TABLE, ENABLE REPLICA TRIGGER).
@@ -215,7 +215,7 @@ pub const SET_UP_ORIGIN: [&str; 3] = [
     "SET session_replication_role = replica",
 ];
 /// Runs a text, and its deferred triggers, with a lesson's rights: within SECURITY DEFINER it can't take on another role (manual, CREATE FUNCTION).
-pub fn as_lesson(text: &str) -> String {
+pub fn run_with_lesson_privileges(text: &str) -> String {
     let function = "pg_temp.as_lesson(text)";
     format!(
         "CREATE FUNCTION {function} RETURNS void LANGUAGE plpgsql SECURITY DEFINER \

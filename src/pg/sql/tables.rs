@@ -25,7 +25,7 @@ impl TableDefinition {
         self.columns.iter().any(|own| (&own.name, &own.number) == (&column.name, &column.number))
     }
 
-    pub fn names(&self) -> Vec<&str> {
+    pub fn column_names(&self) -> Vec<&str> {
         self.columns.iter().map(|column| column.name.as_str()).collect()
     }
 }
@@ -46,7 +46,7 @@ pub struct ColumnDefinition {
 }
 
 /// All tables, from the rows of [`ALL`].
-pub fn read(rows: &[Vec<Option<String>>]) -> BTreeMap<String, TableDefinition> {
+pub fn parse_table_definitions(rows: &[Vec<Option<String>>]) -> BTreeMap<String, TableDefinition> {
     let mut all = BTreeMap::new();
     for row in rows {
         let values: Option<Vec<String>> = row.iter().cloned().collect();
@@ -68,7 +68,7 @@ pub fn read(rows: &[Vec<Option<String>>]) -> BTreeMap<String, TableDefinition> {
     all
 }
 
-/// The columns of this database's tables, in the order that [`read`] expects.
+/// The columns of this database's tables, in the order that [`parse_table_definitions`] expects.
 pub const ALL: &str = "\
 SELECT pg_catalog.format('%I.%I', n.nspname, c.relname),
     EXISTS (SELECT FROM pg_catalog.pg_publication_rel r JOIN pg_catalog.pg_publication p ON p.oid = r.prpubid
@@ -117,7 +117,7 @@ pub fn with_lock_timeout(text: &str) -> String {
 }
 
 /// Opens a transaction and runs a text in it, with the same limit.
-pub fn begin(text: &str) -> String {
+pub fn begin_with_lock_timeout(text: &str) -> String {
     format!("BEGIN; {}", with_lock_timeout(text))
 }
 
@@ -141,7 +141,7 @@ pub fn publish(tables: &PublishedTables) -> String {
 
 /// Keeps clients from writing to these tables. Afterwards no open transaction has written to them. Changes from other servers are still applied:
 /// ordinary triggers don't fire for them (manual, ALTER TABLE, ENABLE REPLICA TRIGGER).
-pub fn block_writes(names: &[String]) -> String {
+pub fn block_writes(table_names: &[String]) -> String {
     let trigger = |name: &String| {
         format!(
             "; CREATE OR REPLACE TRIGGER replab_closed BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON {name} EXECUTE FUNCTION replab.closed()"
@@ -149,12 +149,12 @@ pub fn block_writes(names: &[String]) -> String {
     };
     let body = "BEGIN RAISE EXCEPTION USING ERRCODE = 'serialization_failure', \
         MESSAGE = format('%I.%I is being changed on all servers', TG_TABLE_SCHEMA, TG_TABLE_NAME), HINT = 'Try again.'; END";
-    with_lock_timeout(&blocking_function(body)) + &names.iter().map(trigger).collect::<String>()
+    with_lock_timeout(&create_write_block_function(body)) + &table_names.iter().map(trigger).collect::<String>()
 }
 
 /// Lets clients write to them again. Waits for no lock.
 pub fn unblock_writes() -> String {
-    blocking_function("BEGIN RETURN NULL; END")
+    create_write_block_function("BEGIN RETURN NULL; END")
 }
 
 /// Removes what [`block_writes`] created.
@@ -162,11 +162,11 @@ pub fn drop_write_block() -> String {
     with_lock_timeout("DROP FUNCTION IF EXISTS replab.closed() CASCADE")
 }
 
-fn blocking_function(body: &str) -> String {
+fn create_write_block_function(body: &str) -> String {
     format!("CREATE OR REPLACE FUNCTION replab.closed() RETURNS trigger LANGUAGE plpgsql AS {}", literal(body))
 }
 
 /// Refreshes a subscription's table list. The rows that were in them before aren't copied.
-pub fn refresh(subscription: &str) -> String {
+pub fn refresh_publication(subscription: &str) -> String {
     format!("ALTER SUBSCRIPTION {} REFRESH PUBLICATION WITH (copy_data = false)", ident(subscription))
 }

@@ -111,9 +111,11 @@ impl fmt::Display for Command {
             Self::ResumeReplay(node) => write!(f, "replay resume {node}"),
             Self::Link(LinkFaultKind::Cut, LinkSelector::Of(end)) => write!(f, "isolate {end}"),
             Self::Link(fault_kind @ (LinkFaultKind::Cut | LinkFaultKind::Refuse), which) => {
-                write!(f, "{} {which}", fault_kind.verb())
+                write!(f, "{} {which}", fault_kind.command_verb())
             }
-            Self::Link(fault_kind, which) => write!(f, "{} {which} {}", fault_kind.verb(), fault_kind.amount()),
+            Self::Link(fault_kind, which) => {
+                write!(f, "{} {which} {}", fault_kind.command_verb(), fault_kind.format_amount())
+            }
             Self::Heal(None) => f.write_str("heal"),
             Self::Heal(Some(which)) => write!(f, "heal {which}"),
             Self::Heartbeat(true) => f.write_str("heartbeat on"),

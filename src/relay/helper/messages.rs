@@ -45,9 +45,12 @@ pub(super) enum HelperReport {
     Counted(u64),
 }
 
-pub(super) async fn send<T: Serialize>(to: &mut (impl AsyncWrite + Unpin), all: &[T]) -> io::Result<()> {
+pub(super) async fn send_json_lines<T: Serialize>(
+    to: &mut (impl AsyncWrite + Unpin),
+    messages: &[T],
+) -> io::Result<()> {
     let mut lines = Vec::new();
-    for one in all {
+    for one in messages {
         serde_json::to_writer(&mut lines, one)?;
         lines.push(b'\n');
     }

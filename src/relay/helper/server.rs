@@ -16,18 +16,18 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use yamux::Mode;
 
-use crate::relay::dial::{DIAL_TIMEOUT, DialTarget, tcp};
+use crate::relay::dial::{DIAL_TIMEOUT, DialTarget, connect_tcp};
 use crate::relay::helper::messages::{
-    CONTROL_STREAM, DesiredRelayState, HelperReport, HelperRequest, RelayUpstream, send,
+    CONTROL_STREAM, DesiredRelayState, HelperReport, HelperRequest, RelayUpstream, send_json_lines,
 };
 use crate::relay::streams::{Tunnel, multiplex};
-use crate::relay::{ListenAddress, Relay, RelayStats, thread};
+use crate::relay::{ListenAddress, Relay, RelayStats, relay_runtime};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs the helper until its stream ends.
 pub fn main() -> io::Result<()> {
-    let relays = thread()?;
+    let relays = relay_runtime()?;
     relays.block_on(async { relays.spawn(async { serve(stdio()?).await }).await })?
 }
 
@@ -75,12 +75,12 @@ struct HostedRelay {
 impl HostedRelay {
     fn open(port: u16) -> io::Result<Self> {
         let (dial, upstream) = watch::channel(None);
-        let relay = Relay::at(ListenAddress::of_container(port), upstream)?;
+        let relay = Relay::listen_at(ListenAddress::of_container(port), upstream)?;
         Ok(Self { relay, dial, applied: DesiredRelayState::default(), reported: RelayStats::default() })
     }
 
     fn apply(&mut self, desired: DesiredRelayState) {
-        self.relay.set(desired.faults);
+        self.relay.set_faults(desired.faults);
         if desired.upstream != self.applied.upstream {
             self.dial.send_replace(desired.upstream.as_ref().map(|upstream| match upstream {
                 RelayUpstream::At(address) => DialTarget::Tcp(*address),
@@ -88,7 +88,7 @@ impl HostedRelay {
             }));
         }
         if desired.hung_up > self.applied.hung_up {
-            self.relay.hang_up();
+            self.relay.close_all_connections();
         }
         if desired.answers > self.applied.answers {
             self.relay.notify_upstream_ready();
@@ -97,8 +97,8 @@ impl HostedRelay {
     }
 }
 
-async fn serve_control(orders: Tunnel) -> io::Result<()> {
-    let (read, mut write) = split(orders);
+async fn serve_control(control_tunnel: Tunnel) -> io::Result<()> {
+    let (read, mut write) = split(control_tunnel);
     let mut orders = BufReader::new(read).lines();
     let mut relays: BTreeMap<u16, HostedRelay> = BTreeMap::new();
     let mut clock = interval(REPORT_INTERVAL);
@@ -117,14 +117,14 @@ async fn serve_control(orders: Tunnel) -> io::Result<()> {
                 Entry::Occupied(known) => known.into_mut().apply(desired),
                 Entry::Vacant(slot) => slot.insert(HostedRelay::open(port)?).apply(desired),
             },
-            Some(HelperRequest::Count(number)) => report(&mut write, &mut relays, Some(number)).await?,
-            None => report(&mut write, &mut relays, None).await?,
+            Some(HelperRequest::Count(number)) => send_changed_counters(&mut write, &mut relays, Some(number)).await?,
+            None => send_changed_counters(&mut write, &mut relays, None).await?,
         }
     }
 }
 
 /// Sends the changed counters, then the sync request's number, if any.
-async fn report(
+async fn send_changed_counters(
     to: &mut WriteHalf<Tunnel>,
     relays: &mut BTreeMap<u16, HostedRelay>,
     sync_number: Option<u64>,
@@ -137,15 +137,15 @@ async fn report(
         }
     }
     reports.extend(sync_number.map(HelperReport::Counted));
-    if reports.is_empty() { Ok(()) } else { send(to, &reports).await }
+    if reports.is_empty() { Ok(()) } else { send_json_lines(to, &reports).await }
 }
 
 /// Connects to the address that comes first, confirms that by one byte, and then copies both ways.
-async fn tunnel_to_address(mut near: Tunnel, length: u8) -> io::Result<()> {
-    let mut to = vec![0; length.into()];
+async fn tunnel_to_address(mut near: Tunnel, address_len: u8) -> io::Result<()> {
+    let mut to = vec![0; address_len.into()];
     near.read_exact(&mut to).await?;
     let to = String::from_utf8_lossy(&to).parse().map_err(io::Error::other)?;
-    let mut far = timeout(DIAL_TIMEOUT, tcp(to)).await??;
+    let mut far = timeout(DIAL_TIMEOUT, connect_tcp(to)).await??;
     near.write_u8(1).await?;
     copy_bidirectional(&mut near, &mut far).await.map(drop)
 }

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 
 use super::container::Container;
-use super::failure::{ErrorContext as _, plain, unless_missing};
-use super::text::quoted;
+use super::failure::{ErrorContext as _, none_if_not_found, runtime_error};
+use super::text::shell_quote;
 use crate::runtime::{NodeFile, NodePath, Result};
 
 /// The first process of a node's container.
@@ -35,7 +35,7 @@ pub(super) struct Account {
     pub(super) gid: u32,
 }
 
-pub(super) fn path(node_path: &NodePath) -> String {
+pub(super) fn path_in_container(node_path: &NodePath) -> String {
     match node_path {
         NodePath::Data(name) => format!("{DATA}/{name}"),
         NodePath::Private(name) => format!("{PRIVATE}/{name}"),
@@ -44,10 +44,10 @@ pub(super) fn path(node_path: &NodePath) -> String {
 
 /// The path in the container. Fails if the name escapes its directory.
 fn checked_path(node_path: &NodePath) -> Result<String> {
-    if !node_path.is_inside() || node_path.name().contains('\0') {
-        return Err(plain("write a file", format!("`{}` leaves the node's directory", node_path.name())));
+    if !node_path.stays_inside_its_dir() || node_path.name().contains('\0') {
+        return Err(runtime_error("write a file", format!("`{}` leaves the node's directory", node_path.name())));
     }
-    Ok(path(node_path))
+    Ok(path_in_container(node_path))
 }
 
 /// An archive under construction; one account owns all its entries.
@@ -63,41 +63,41 @@ impl TarArchive {
         Self { tar: tar::Builder::new(Vec::new()), account, now }
     }
 
-    pub(super) fn dir(self, path: &str) -> Result<Self> {
-        self.entry(path, 0o700, tar::EntryType::Directory, "")
+    pub(super) fn add_dir(self, path: &str) -> Result<Self> {
+        self.add_entry(path, 0o700, tar::EntryType::Directory, "")
     }
 
-    pub(super) fn file(self, path: &str, text: &str) -> Result<Self> {
-        self.entry(path, 0o600, tar::EntryType::Regular, text)
+    pub(super) fn add_file(self, path: &str, text: &str) -> Result<Self> {
+        self.add_entry(path, 0o600, tar::EntryType::Regular, text)
     }
 
-    pub(super) fn node_files(mut self, files: &[NodeFile]) -> Result<Self> {
+    pub(super) fn add_node_files(mut self, files: &[NodeFile]) -> Result<Self> {
         for NodeFile { path: node_path, text } in files {
             let path = checked_path(node_path)?;
             let base = path.len() - node_path.name().len();
             for (at, _) in node_path.name().match_indices('/') {
-                self = self.dir(&path[..base + at])?;
+                self = self.add_dir(&path[..base + at])?;
             }
-            self = self.file(&path, text)?;
+            self = self.add_file(&path, text)?;
         }
         Ok(self)
     }
 
-    pub(super) fn first_files(self, files: &[NodeFile]) -> Result<Self> {
-        self.node_files(files)?.file(FILES_WRITTEN_MARK, "")
+    pub(super) fn add_initial_files(self, files: &[NodeFile]) -> Result<Self> {
+        self.add_node_files(files)?.add_file(FILES_WRITTEN_MARK, "")
     }
 
     /// The directories of a node without data, and the script of its first process.
-    pub(super) fn skeleton(self) -> Result<Self> {
-        let dirs = self.dir("/replab")?.dir(DATA)?.dir(PRIVATE)?;
-        dirs.entry("/replab/node.sh", 0o500, tar::EntryType::Regular, include_str!("node.sh"))
+    pub(super) fn add_dirs_and_entrypoint(self) -> Result<Self> {
+        let dirs = self.add_dir("/replab")?.add_dir(DATA)?.add_dir(PRIVATE)?;
+        dirs.add_entry("/replab/node.sh", 0o500, tar::EntryType::Regular, include_str!("node.sh"))
     }
 
-    pub(super) fn mark_kept(self, kept: bool) -> Result<Self> {
-        self.file(KEPT_MARK, if kept { "held" } else { "" })
+    pub(super) fn add_keep_container_flag(self, kept: bool) -> Result<Self> {
+        self.add_file(KEPT_MARK, if kept { "held" } else { "" })
     }
 
-    fn entry(mut self, path: &str, mode: u32, kind: tar::EntryType, text: &str) -> Result<Self> {
+    fn add_entry(mut self, path: &str, mode: u32, kind: tar::EntryType, text: &str) -> Result<Self> {
         let mut header = tar::Header::new_gnu();
         header.set_entry_type(kind);
         header.set_mode(mode);
@@ -120,38 +120,38 @@ impl TarArchive {
 }
 
 /// A shell script that writes a node's first files, run by the server's own user.
-pub(super) fn script(files: &[NodeFile]) -> Result<String> {
+pub(super) fn file_writing_script(files: &[NodeFile]) -> Result<String> {
     let mut script = String::new();
     for NodeFile { path: node_path, text } in files {
         let path = checked_path(node_path)?;
         if text.contains('\0') {
-            return Err(plain("write a file", "its text has a zero byte"));
+            return Err(runtime_error("write a file", "its text has a zero byte"));
         }
         if let Some((dir, _)) = path.rsplit_once('/').filter(|_| node_path.name().contains('/')) {
-            script += &format!("mkdir -p {} || exit 125\n", quoted(dir));
+            script += &format!("mkdir -p {} || exit 125\n", shell_quote(dir));
         }
-        script += &format!("printf %s {} >{} || exit 125\n", quoted(text), quoted(&path));
+        script += &format!("printf %s {} >{} || exit 125\n", shell_quote(text), shell_quote(&path));
     }
     Ok(format!("{script}: >{FILES_WRITTEN_MARK}\n"))
 }
 
 /// The text of one file of a container. None only if the engine answers "not found". An answer without
 /// a complete file is requested again, and in the end it is an error.
-pub(super) async fn read(container: &Container, path: &str) -> Result<Option<String>> {
+pub(super) async fn read_container_file(container: &Container, path: &str) -> Result<Option<String>> {
     let (what, mut left) = (&container.what, READ_TRIES);
     loop {
         left -= 1;
-        let Some(packed) = unless_missing(fetch(container, path).await, what)? else {
+        let Some(packed) = none_if_not_found(download_tar(container, path).await, what)? else {
             // The container itself may be the missing thing.
             return container.inspect().await.map(|_| None);
         };
         if packed.len() > MAX_READ_BYTES {
-            return Err(plain(what, format!("{path} has more than {MAX_READ_BYTES} bytes")));
+            return Err(runtime_error(what, format!("{path} has more than {MAX_READ_BYTES} bytes")));
         }
-        match only_file(&packed) {
+        match unpack_single_file(&packed) {
             Ok(text) => return Ok(Some(text)),
             Err(why) if left == 0 => {
-                return Err(plain(what, format!("the engine's answer can't be understood: {why}")));
+                return Err(runtime_error(what, format!("the engine's answer can't be understood: {why}")));
             }
             Err(why) => tracing::debug!(what, path, %why, "the engine's answer can't be understood"),
         }
@@ -160,7 +160,7 @@ pub(super) async fn read(container: &Container, path: &str) -> Result<Option<Str
 }
 
 /// The engine's answer, cut soon after the size that may be read.
-async fn fetch(container: &Container, path: &str) -> std::result::Result<Vec<u8>, Error> {
+async fn download_tar(container: &Container, path: &str) -> std::result::Result<Vec<u8>, Error> {
     let options = DownloadFromContainerOptionsBuilder::new().path(path).build();
     let mut parts = Box::pin(container.docker.download_from_container(&container.id, Some(options)));
     let mut packed = Vec::new();
@@ -173,8 +173,8 @@ async fn fetch(container: &Container, path: &str) -> std::result::Result<Vec<u8>
     Ok(packed)
 }
 
-fn only_file(packed: &[u8]) -> std::io::Result<String> {
-    let mut archive = tar::Archive::new(packed);
+fn unpack_single_file(tar_bytes: &[u8]) -> std::io::Result<String> {
+    let mut archive = tar::Archive::new(tar_bytes);
     for entry in archive.entries()? {
         let mut entry = entry?;
         if entry.header().entry_type().is_file() {
@@ -201,7 +201,7 @@ mod tests {
     #[test]
     fn files_are_private_to_server_account() {
         let files = [file(NodePath::Data("conf.d/a.conf".into())), file(NodePath::Private("passfile".into()))];
-        let pack = TarArchive::new(Account { uid: 70, gid: 71 }).node_files(&files).expect("good names");
+        let pack = TarArchive::new(Account { uid: 70, gid: 71 }).add_node_files(&files).expect("good names");
         let bytes = pack.tar.into_inner().expect("in memory");
         let mut archive = tar::Archive::new(bytes.as_slice());
         let listed = archive.entries().expect("entries").map(|entry| {
@@ -221,7 +221,7 @@ mod tests {
     fn script_writes_marker_last() {
         let text = "it's $HOME\nand `more`\n".to_owned();
         let file = NodeFile { path: NodePath::Data("conf.d/a.conf".into()), text };
-        let generated = script(&[file]).expect("a script");
+        let generated = file_writing_script(&[file]).expect("a script");
         assert!(
             generated
                 .starts_with("mkdir -p '/replab/data/conf.d' || exit 125\nprintf %s 'it'\\''s $HOME\nand `more`\n' >")
@@ -230,7 +230,7 @@ mod tests {
     }
 
     fn packed(text: &str) -> Vec<u8> {
-        let pack = TarArchive::new(Account { uid: 1, gid: 1 }).file("/replab/x", text).expect("a file");
+        let pack = TarArchive::new(Account { uid: 1, gid: 1 }).add_file("/replab/x", text).expect("a file");
         pack.tar.into_inner().expect("in memory")
     }
 
@@ -238,7 +238,7 @@ mod tests {
         let mut all: Vec<_> =
             answers.into_iter().map(|(status, body)| ("GET", "/containers/c1/archive", status, body)).collect();
         all.push(("GET", "/containers/c1/json", container, br#"{"Id":"c1"}"#.to_vec()));
-        read(&ScriptedEngine::new(all).container(), "/replab/x").await
+        read_container_file(&ScriptedEngine::new(all).container(), "/replab/x").await
     }
 
     #[tokio::test]

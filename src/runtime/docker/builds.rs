@@ -6,8 +6,8 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::failure::{ErrorContext as _, plain};
-use crate::runtime::{Leftover, Result, entries, is_own_dir};
+use super::failure::{ErrorContext as _, runtime_error};
+use crate::runtime::{Leftover, Result, dir_entry_paths, is_own_dir};
 
 /// The kind of these leftovers.
 pub const BUILD: &str = "image build";
@@ -25,22 +25,22 @@ pub fn abandoned_builds() -> Vec<Leftover> {
     let mut parents: Vec<PathBuf> = named.iter().filter_map(|parent| fs::canonicalize(parent).ok()).collect();
     parents.sort();
     parents.dedup();
-    let dirs = parents.iter().flat_map(|parent| entries(parent)).filter(|dir| is_ours(dir));
-    let finished = dirs.filter(|dir| matches!(lock_of(Path::new(LOCKS), dir), Ok(BuildLock::Free(_))));
-    finished.map(|dir| Leftover::abandoned(BUILD, &dir)).collect()
+    let dirs = parents.iter().flat_map(|parent| dir_entry_paths(parent)).filter(|dir| is_own_build_dir(dir));
+    let finished = dirs.filter(|dir| matches!(try_lock_build(Path::new(LOCKS), dir), Ok(BuildLock::Free(_))));
+    finished.map(|dir| Leftover::abandoned_dir(BUILD, &dir)).collect()
 }
 
 /// Removes one after checking it again, while no build of that image can start.
-pub fn remove_build(left: &Leftover) -> Result<()> {
-    let (dir, what) = (Path::new(&left.id), format!("remove {}", left.name));
+pub fn remove_build(leftover: &Leftover) -> Result<()> {
+    let (dir, what) = (Path::new(&leftover.id), format!("remove {}", leftover.name));
     if fs::symlink_metadata(dir).is_err_and(|e| e.kind() == ErrorKind::NotFound) {
         return Ok(());
     }
-    if !is_ours(dir) {
-        return Err(plain(what, "it isn't an image build's directory, or not this user's"));
+    if !is_own_build_dir(dir) {
+        return Err(runtime_error(what, "it isn't an image build's directory, or not this user's"));
     }
-    let BuildLock::Free(lock) = lock_of(Path::new(LOCKS), dir).failed(&what)? else {
-        return Err(plain(what, "a build of this image is in progress"));
+    let BuildLock::Free(lock) = try_lock_build(Path::new(LOCKS), dir).failed(&what)? else {
+        return Err(runtime_error(what, "a build of this image is in progress"));
     };
     unmount_below(dir).failed(&what)?;
     fs::remove_dir_all(dir).failed(&what)?;
@@ -48,11 +48,11 @@ pub fn remove_build(left: &Leftover) -> Result<()> {
     Ok(())
 }
 
-fn is_ours(dir: &Path) -> bool {
-    image_of(dir).is_some() && is_own_dir(dir)
+fn is_own_build_dir(dir: &Path) -> bool {
+    image_name_of_build_dir(dir).is_some() && is_own_dir(dir)
 }
 
-fn image_of(dir: &Path) -> Option<&str> {
+fn image_name_of_build_dir(dir: &Path) -> Option<&str> {
     let (image, random) = dir.file_name()?.to_str()?.strip_prefix(PREFIX)?.rsplit_once('.')?;
     let plain = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
     (!image.is_empty() && plain(image) && random.len() == SUFFIX_LEN && plain(random)).then_some(image)
@@ -64,8 +64,8 @@ enum BuildLock {
     Held,
 }
 
-fn lock_of(locks: &Path, dir: &Path) -> io::Result<BuildLock> {
-    let file = match File::open(locks.join(format!("{}.lock", image_of(dir).unwrap_or_default()))) {
+fn try_lock_build(locks_dir: &Path, dir: &Path) -> io::Result<BuildLock> {
+    let file = match File::open(locks_dir.join(format!("{}.lock", image_name_of_build_dir(dir).unwrap_or_default()))) {
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(BuildLock::Free(None)),
         file => file?,
     };
@@ -78,15 +78,15 @@ fn lock_of(locks: &Path, dir: &Path) -> io::Result<BuildLock> {
 
 /// A killed build may have left file systems of this machine mounted in its directory: nothing in those may be deleted.
 fn unmount_below(dir: &Path) -> io::Result<()> {
-    for mounted in mounted_below(dir) {
+    for mounted in mount_points_under(dir) {
         Command::new("umount").arg("-l").arg(mounted).status()?;
     }
-    let left = mounted_below(dir);
+    let left = mount_points_under(dir);
     if left.is_empty() { Ok(()) } else { Err(io::Error::other(format!("{} is still mounted", left.join(", ")))) }
 }
 
 /// The innermost mount comes first.
-fn mounted_below(dir: &Path) -> Vec<String> {
+fn mount_points_under(dir: &Path) -> Vec<String> {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let points = mounts.lines().rev().filter_map(|line| line.split(' ').nth(1));
     points.filter(|point| Path::new(point).starts_with(dir)).map(str::to_owned).collect()
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn only_recipe_directory_names_match() {
-        let image = |name: &str| image_of(&Path::new("/var/tmp").join(name)).map(str::to_owned);
+        let image = |name: &str| image_name_of_build_dir(&Path::new("/var/tmp").join(name)).map(str::to_owned);
         assert_eq!(image("replab-image.replab_postgres_18.a1B2c3D4").as_deref(), Some("replab_postgres_18"));
         for name in
             ["replab-image.x", "replab-image..a1B2c3D4", "replab-image.x.short", "replab-image.a b.a1B2c3D4", "x"]
@@ -111,10 +111,10 @@ mod tests {
     fn running_build_holds_its_lock() {
         let locks = tempfile::tempdir().expect("a directory");
         let dir = Path::new("/var/tmp/replab-image.x_1.a1B2c3D4");
-        assert!(matches!(lock_of(locks.path(), dir), Ok(BuildLock::Free(None))), "there never was a build");
+        assert!(matches!(try_lock_build(locks.path(), dir), Ok(BuildLock::Free(None))), "there never was a build");
         let file = File::create(locks.path().join("x_1.lock")).expect("a lock");
-        assert!(matches!(lock_of(locks.path(), dir), Ok(BuildLock::Free(Some(_)))), "the lock is free");
+        assert!(matches!(try_lock_build(locks.path(), dir), Ok(BuildLock::Free(Some(_)))), "the lock is free");
         file.lock().expect("locked");
-        assert!(matches!(lock_of(locks.path(), dir), Ok(BuildLock::Held)), "a build has it");
+        assert!(matches!(try_lock_build(locks.path(), dir), Ok(BuildLock::Held)), "a build has it");
     }
 }

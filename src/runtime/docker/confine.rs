@@ -29,7 +29,7 @@ pub(super) struct ContainerLimits {
 }
 
 /// No capabilities, no new privileges, and these limits. The caller adds network and mounts.
-pub(super) fn host_config(limits: ContainerLimits) -> HostConfig {
+pub(super) fn restricted_host_config(limits: ContainerLimits) -> HostConfig {
     let log = [("max-size", "5m"), ("max-file", "2")].map(|(key, value)| (key.to_owned(), value.to_owned()));
     HostConfig {
         cap_drop: Some(vec!["ALL".to_owned()]),
@@ -46,7 +46,12 @@ pub(super) fn host_config(limits: ContainerLimits) -> HostConfig {
 
 /// A container of an image with PostgreSQL. The directories that the image declares as `volumes` get small empty tmpfs
 /// mounts: without them each container would get volumes that nothing uses.
-fn of_image(image: &str, volumes: &[String], entrypoint: &[&str], host: HostConfig) -> ContainerCreateBody {
+fn postgres_container_body(
+    image: &str,
+    volumes: &[String],
+    entrypoint: &[&str],
+    host: HostConfig,
+) -> ContainerCreateBody {
     let tmpfs = volumes.iter().map(|dir| (dir.clone(), "size=64k".to_owned())).collect();
     ContainerCreateBody {
         image: Some(image.to_owned()),
@@ -59,13 +64,21 @@ fn of_image(image: &str, volumes: &[String], entrypoint: &[&str], host: HostConf
 }
 
 /// A container without a network that isn't a node. `clean` finds it by its label once its creator is gone.
-pub(super) fn offline(image: &str, volumes: &[String], entrypoint: &[&str], creator: &Owner) -> ContainerCreateBody {
-    let host = HostConfig { network_mode: Some("none".to_owned()), ..host_config(SERVER_LIMITS) };
-    ContainerCreateBody { labels: Some(labels::of_maker(creator)), ..of_image(image, volumes, entrypoint, host) }
+pub(super) fn offline_container_body(
+    image: &str,
+    volumes: &[String],
+    entrypoint: &[&str],
+    creator: &Owner,
+) -> ContainerCreateBody {
+    let host = HostConfig { network_mode: Some("none".to_owned()), ..restricted_host_config(SERVER_LIMITS) };
+    ContainerCreateBody {
+        labels: Some(labels::creator_labels(creator)),
+        ..postgres_container_body(image, volumes, entrypoint, host)
+    }
 }
 
 /// A container in a lab's network. `host_port` publishes the server's port at 127.0.0.1; if it is empty, the engine chooses one.
-pub(super) fn online(
+pub(super) fn networked_container_body(
     image: &str,
     volumes: &[String],
     entrypoint: &[&str],
@@ -74,10 +87,10 @@ pub(super) fn online(
 ) -> ContainerCreateBody {
     let binding = |port| PortBinding { host_ip: Some(Ipv4Addr::LOCALHOST.to_string()), host_port: Some(port) };
     let port_bindings = host_port.map(|port| HashMap::from([(TCP_PORT.to_owned(), Some(vec![binding(port)]))]));
-    let host = HostConfig { network_mode: Some(network), port_bindings, ..host_config(SERVER_LIMITS) };
+    let host = HostConfig { network_mode: Some(network), port_bindings, ..restricted_host_config(SERVER_LIMITS) };
     ContainerCreateBody {
         exposed_ports: Some(vec![TCP_PORT.to_owned()]),
         healthcheck: Some(HealthConfig { test: Some(vec!["NONE".to_owned()]), ..HealthConfig::default() }),
-        ..of_image(image, volumes, entrypoint, host)
+        ..postgres_container_body(image, volumes, entrypoint, host)
     }
 }

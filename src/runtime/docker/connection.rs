@@ -7,7 +7,7 @@ use std::time::Duration;
 use bollard::models::{SystemInfo, SystemInfoCgroupDriverEnum, SystemInfoCgroupVersionEnum};
 use bollard::{API_DEFAULT_VERSION, ClientVersion, Docker};
 
-use super::failure::{Cause as _, ErrorContext as _, RESTART_HINT, hinted};
+use super::failure::{Cause as _, ErrorContext as _, RESTART_HINT, error_with_hint};
 use super::host::{self, DEFAULT_SOCKET, EngineHost};
 use super::network;
 use super::ssh::SshForward;
@@ -32,24 +32,24 @@ pub struct Engine {
 impl Engine {
     /// Connects to the engine that `docker` itself would use: `DOCKER_HOST`, else the current context, else the usual socket.
     pub async fn connect() -> Result<Self> {
-        Self::to(host::chosen()?).await
+        Self::connect_to_host(host::configured_engine_host()?).await
     }
 
     /// Like `connect`, but None if there is no Docker: no setting names an engine, and the usual socket doesn't exist.
     pub async fn connect_if_any() -> Result<Option<Self>> {
-        let host = host::chosen()?;
+        let host = host::configured_engine_host()?;
         if host == EngineHost::Socket(PathBuf::from(DEFAULT_SOCKET)) && !Path::new(DEFAULT_SOCKET).exists() {
             return Ok(None);
         }
-        Self::to(host).await.map(Some)
+        Self::connect_to_host(host).await.map(Some)
     }
 
     /// Connects to the engine behind this socket.
-    pub async fn at(socket: &Path) -> Result<Self> {
-        Self::to(EngineHost::Socket(socket.to_owned())).await
+    pub async fn connect_to_socket(socket: &Path) -> Result<Self> {
+        Self::connect_to_host(EngineHost::Socket(socket.to_owned())).await
     }
 
-    async fn to(host: EngineHost) -> Result<Self> {
+    async fn connect_to_host(host: EngineHost) -> Result<Self> {
         let (socket, forward) = match &host {
             EngineHost::Socket(path) => (path.clone(), None),
             EngineHost::Ssh(login) => {
@@ -58,26 +58,26 @@ impl Engine {
             }
             EngineHost::Tcp(..) => (PathBuf::new(), None),
         };
-        let docker = client(&host, &socket, API_DEFAULT_VERSION)?;
+        let docker = build_client(&host, &socket, API_DEFAULT_VERSION)?;
         let negotiated = tokio::time::timeout(CONNECT_TIMEOUT, docker.negotiate_version()).await;
         let restart = match host {
             EngineHost::Socket(_) => RESTART_HINT,
             EngineHost::Ssh(_) | EngineHost::Tcp(..) => "check that an engine listens there",
         };
         let docker = negotiated
-            .map_err(|_| hinted(OPERATION, format!("{host} doesn't answer"), restart))?
-            .map_err(|err| refused(&host, &err))?;
+            .map_err(|_| error_with_hint(OPERATION, format!("{host} doesn't answer"), restart))?
+            .map_err(|err| connect_error(&host, &err))?;
         let api = docker.client_version();
         if (api.major_version, api.minor_version) < MIN_API_VERSION {
             let why = format!("its API is {api}, and {}.{} is needed", MIN_API_VERSION.0, MIN_API_VERSION.1);
-            return Err(hinted(OPERATION, why, "install Docker 20.10 or newer"));
+            return Err(error_with_hint(OPERATION, why, "install Docker 20.10 or newer"));
         }
         Ok(Self { docker, host, socket, _forward: forward })
     }
 
     /// A new connection that shares nothing with the existing ones, for the calling thread.
     pub(super) fn new_client(&self) -> Result<Docker> {
-        client(&self.host, &self.socket, &self.docker.client_version())
+        build_client(&self.host, &self.socket, &self.docker.client_version())
     }
 
     /// The engine's socket on this machine, or the local end of the ssh connection; empty if there is none.
@@ -90,7 +90,7 @@ impl Engine {
         self.host.to_string()
     }
 
-    pub(super) fn docker_host(&self) -> String {
+    pub(super) fn docker_host_url(&self) -> String {
         match &self.host {
             EngineHost::Tcp(address, _) => format!("tcp://{address}"),
             EngineHost::Socket(_) | EngineHost::Ssh(_) => format!("unix://{}", self.socket.display()),
@@ -105,38 +105,38 @@ impl Engine {
     /// Whether it listens at the usual socket and its networks are on this host: then the ports of its containers are too.
     pub(super) async fn is_local(&self) -> bool {
         let usual = [DEFAULT_SOCKET, "/run/docker.sock"].iter().any(|usual| self.socket == Path::new(usual));
-        usual && network::is_local(&self.docker).await
+        usual && network::is_default_network_local(&self.docker).await
     }
 
     /// The directory of the engine's images and containers, if this machine can see it.
-    pub async fn root_dir(&self) -> Option<PathBuf> {
+    pub async fn local_storage_dir(&self) -> Option<PathBuf> {
         if self.is_remote() {
             return None;
         }
         let info = self.docker.info().await.ok()?;
-        store(&info).filter(|path| path.exists())
+        image_storage_dir(&info).filter(|path| path.exists())
     }
 
     /// Whether the engine may be unable to freeze containers (rootless, or without cgroups). A lab tries
     /// that on every engine, but only for a new template.
-    pub async fn may_lack_freezer(&self) -> bool {
+    pub async fn may_be_unable_to_pause(&self) -> bool {
         let info = self.docker.info().await.unwrap_or_default();
         is_rootless(&info) || info.cgroup_driver == Some(SystemInfoCgroupDriverEnum::NONE)
     }
 
     /// Why containers can't be limited to a share of the processors, and what helps, if that is known beforehand.
-    pub async fn cpu_limit_unsupported(&self) -> Option<(&'static str, &'static str)> {
+    pub async fn cpu_limit_problem_and_hint(&self) -> Option<(&'static str, &'static str)> {
         let podman = podman_version(&self.docker).await;
-        cpu_limit_unsupported(&self.docker.info().await.unwrap_or_default(), podman.as_deref())
+        cpu_limit_problem_and_hint(&self.docker.info().await.unwrap_or_default(), podman.as_deref())
     }
 
-    pub(super) fn with_timeout(&self, limit: Duration) -> Docker {
+    pub(super) fn client_with_timeout(&self, limit: Duration) -> Docker {
         self.docker.clone().with_timeout(limit)
     }
 }
 
 /// Over the network with TLS if there are certificates, else unencrypted, as docker does it.
-fn client(host: &EngineHost, socket: &Path, version: &ClientVersion) -> Result<Docker> {
+fn build_client(host: &EngineHost, socket: &Path, version: &ClientVersion) -> Result<Docker> {
     let limit = REQUEST_TIMEOUT.as_secs();
     match host {
         EngineHost::Tcp(address, Some(certificates)) => with_certificates(address, certificates, limit, version),
@@ -156,7 +156,7 @@ fn with_certificates(address: &str, dir: &Path, limit: u64, version: &ClientVers
     if let Some(missing) = needed.into_iter().find(|file| !file.exists()) {
         let hint =
             "set DOCKER_CERT_PATH=DIR to the directory with ca.pem, and cert.pem and key.pem if the engine needs them";
-        return Err(hinted(OPERATION, format!("there is no certificate {}", missing.display()), hint));
+        return Err(error_with_hint(OPERATION, format!("there is no certificate {}", missing.display()), hint));
     }
     Docker::connect_with_ssl(address, &key, &certificate, &authority, limit, version).failed(OPERATION)
 }
@@ -164,11 +164,11 @@ fn with_certificates(address: &str, dir: &Path, limit: u64, version: &ClientVers
 #[cfg(not(feature = "tls"))]
 fn with_certificates(address: &str, _dir: &Path, _limit: u64, _version: &ClientVersion) -> Result<Docker> {
     let why = format!("tcp://{address} needs certificates, but this replab was built without TLS");
-    Err(hinted(OPERATION, why, "install it again with its default features; or use ssh://USER@HOST"))
+    Err(error_with_hint(OPERATION, why, "install it again with its default features; or use ssh://USER@HOST"))
 }
 
-fn refused(host: &EngineHost, err: &bollard::errors::Error) -> RuntimeError {
-    let engine_error = err.of(OPERATION);
+fn connect_error(host: &EngineHost, err: &bollard::errors::Error) -> RuntimeError {
+    let engine_error = err.to_runtime_error(OPERATION);
     match host {
         EngineHost::Socket(_) => engine_error,
         EngineHost::Ssh(login) => {
@@ -176,7 +176,7 @@ fn refused(host: &EngineHost, err: &bollard::errors::Error) -> RuntimeError {
                 format!("ssh reached {}, but the engine's socket {} did not answer", login.to, login.socket.display());
             let hint = "log in there and try `docker ps`; if that works, its ssh server must allow AllowStreamLocalForwarding. \
                         To use another socket: ssh://USER@HOST/run/user/1000/docker.sock";
-            hinted(OPERATION, why, hint)
+            error_with_hint(OPERATION, why, hint)
         }
         EngineHost::Tcp(..) => {
             let hint = if engine_error.why.contains("certificate") || engine_error.why.contains("alert") {
@@ -184,13 +184,13 @@ fn refused(host: &EngineHost, err: &bollard::errors::Error) -> RuntimeError {
             } else {
                 "check that an engine listens there; if it needs certificates, set DOCKER_TLS_VERIFY=1"
             };
-            hinted(OPERATION, format!("{host}: {}", engine_error.why), hint)
+            error_with_hint(OPERATION, format!("{host}: {}", engine_error.why), hint)
         }
     }
 }
 
 /// Docker's data directory, or containerd's, which holds the images since Docker 29. If Docker started containerd, that one is inside Docker's.
-fn store(info: &SystemInfo) -> Option<PathBuf> {
+fn image_storage_dir(info: &SystemInfo) -> Option<PathBuf> {
     let root = PathBuf::from(info.docker_root_dir.as_ref()?);
     let mut driver = info.driver_status.iter().flatten().flatten();
     if !driver.any(|word| word.starts_with("io.containerd.snapshotter")) {
@@ -200,7 +200,7 @@ fn store(info: &SystemInfo) -> Option<PathBuf> {
     Some(if socket.contains("/docker/") { root.join("containerd/daemon") } else { "/var/lib/containerd".into() })
 }
 
-fn cpu_limit_unsupported(info: &SystemInfo, podman: Option<&str>) -> Option<(&'static str, &'static str)> {
+fn cpu_limit_problem_and_hint(info: &SystemInfo, podman: Option<&str>) -> Option<(&'static str, &'static str)> {
     let mut numbers = podman.unwrap_or_default().split('.').map_while(|part| part.parse::<u32>().ok());
     if let (Some(major), Some(minor)) = (numbers.next(), numbers.next())
         && (major, minor) < (5, 1)
@@ -222,7 +222,7 @@ fn is_rootless(info: &SystemInfo) -> bool {
 }
 
 /// Whether a refusal to freeze is final: for a rootless engine with cgroup v1, and for one without cgroups.
-pub(super) async fn never_freezes(docker: &Docker) -> bool {
+pub(super) async fn can_never_pause_containers(docker: &Docker) -> bool {
     let Ok(info) = docker.info().await else { return false };
     let cgroup_v1 = info.cgroup_version == Some(SystemInfoCgroupVersionEnum::_1);
     (is_rootless(&info) && cgroup_v1) || info.cgroup_driver == Some(SystemInfoCgroupDriverEnum::NONE)
@@ -239,7 +239,7 @@ mod tests {
             let info = format!(
                 r#"{{"DockerRootDir":"/d","DriverStatus":[["driver-type","{driver}"]],"Containerd":{{"Address":"{socket}"}}}}"#
             );
-            store(&serde_json::from_str(&info).expect("JSON")).expect("a directory")
+            image_storage_dir(&serde_json::from_str(&info).expect("JSON")).expect("a directory")
         };
         let containerd = "io.containerd.snapshotter.v1";
         assert_eq!(store_for("xfs", "/run/containerd/containerd.sock"), Path::new("/d"));
@@ -261,13 +261,13 @@ mod tests {
             (Some(true), Some("5.0.3"), false),
             (Some(true), Some("5.4.2"), true),
         ] {
-            assert_eq!(cpu_limit_unsupported(&info_with(quota), podman).is_none(), can, "{quota:?} {podman:?}");
+            assert_eq!(cpu_limit_problem_and_hint(&info_with(quota), podman).is_none(), can, "{quota:?} {podman:?}");
         }
     }
 
     #[tokio::test]
     async fn missing_socket_hints_at_starting_engine() {
-        let err = Engine::at(Path::new("/nowhere/docker.sock")).await.expect_err("no engine");
+        let err = Engine::connect_to_socket(Path::new("/nowhere/docker.sock")).await.expect_err("no engine");
         assert_eq!(err.hint.as_deref(), Some(START_HINT));
     }
 }

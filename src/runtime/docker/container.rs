@@ -19,7 +19,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::TaskTracker;
 
 use super::connection::podman_version;
-use super::failure::{Cause as _, ErrorContext as _, hinted, is_refusal, plain, reason, timed_out, unless_missing};
+use super::failure::{
+    Cause as _, ErrorContext as _, engine_error_message, error_with_hint, is_refusal, none_if_not_found, runtime_error,
+    timeout_error,
+};
 use super::labels::Labels;
 use crate::runtime::Result;
 
@@ -46,9 +49,9 @@ impl Container {
     }
 
     /// Creates a container without a name.
-    pub(super) async fn create(docker: &Docker, body: ContainerCreateBody, what: &str) -> Result<Self> {
-        let created = docker.create_container(None::<CreateContainerOptions>, body).await.failed(what)?;
-        Ok(Self::new(docker, &created.id, what))
+    pub(super) async fn create(docker: &Docker, body: ContainerCreateBody, operation: &str) -> Result<Self> {
+        let created = docker.create_container(None::<CreateContainerOptions>, body).await.failed(operation)?;
+        Ok(Self::new(docker, &created.id, operation))
     }
 
     pub(super) async fn start(&self) -> Result<()> {
@@ -60,8 +63,8 @@ impl Container {
     }
 
     /// Its exact id and its labels; None if it doesn't exist.
-    pub(super) async fn find(&self) -> Result<Option<(Option<String>, Labels)>> {
-        let found = unless_missing(self.docker.inspect_container(&self.id, None).await, &self.what)?;
+    pub(super) async fn inspect_id_and_labels(&self) -> Result<Option<(Option<String>, Labels)>> {
+        let found = none_if_not_found(self.docker.inspect_container(&self.id, None).await, &self.what)?;
         Ok(found.map(|found| (found.id, found.config.and_then(|config| config.labels).unwrap_or_default())))
     }
 
@@ -79,17 +82,18 @@ impl Container {
     }
 
     /// Its address in the network with this id; with None, in its only network.
-    pub(super) async fn address(&self, network: Option<&str>) -> Result<IpAddr> {
+    pub(super) async fn address(&self, network_id: Option<&str>) -> Result<IpAddr> {
         let endpoints = self.inspect().await?.network_settings.and_then(|settings| settings.networks);
         let endpoints = endpoints.unwrap_or_default().into_values();
-        let mut wanted = endpoints.filter(|endpoint| network.is_none() || endpoint.network_id.as_deref() == network);
+        let mut wanted =
+            endpoints.filter(|endpoint| network_id.is_none() || endpoint.network_id.as_deref() == network_id);
         let address = wanted.find_map(|endpoint| endpoint.ip_address?.parse().ok());
-        address.ok_or_else(|| plain(&self.what, "it has no address: it isn't running"))
+        address.ok_or_else(|| runtime_error(&self.what, "it has no address: it isn't running"))
     }
 
     /// Sends a signal to the first process; false if the container is down. Engines word refusals differently, but report states identically.
-    async fn signal(&self, name: &str) -> Result<bool> {
-        let options = KillContainerOptionsBuilder::new().signal(name).build();
+    async fn signal_if_running(&self, signal_name: &str) -> Result<bool> {
+        let options = KillContainerOptionsBuilder::new().signal(signal_name).build();
         let is_down = |state: ContainerState| state.running != Some(true) && state.paused != Some(true);
         match self.docker.kill_container(&self.id, Some(options)).await {
             Err(err) if is_refusal(&err) && self.state().await.is_ok_and(is_down) => Ok(false),
@@ -101,10 +105,10 @@ impl Container {
     pub(super) async fn stop(&self, limit: Duration) -> Result<()> {
         let state = self.state().await?;
         if state.paused == Some(true) {
-            return Err(hinted(&self.what, "it is frozen", "thaw it first, or kill it"));
+            return Err(error_with_hint(&self.what, "it is frozen", "thaw it first, or kill it"));
         }
         if state.running == Some(true) {
-            self.request_stop(limit, || self.stopped()).await?.transpose()?;
+            self.request_stop(limit, || self.wait_for_exit_code()).await?.transpose()?;
         }
         Ok(())
     }
@@ -116,10 +120,10 @@ impl Container {
         ended: impl Fn() -> F,
     ) -> Result<Option<F::Output>> {
         let deadline = Instant::now() + limit;
-        while self.signal("SIGINT").await? {
+        while self.signal_if_running("SIGINT").await? {
             match timeout_at(deadline.min(Instant::now() + SIGNAL_RETRY_INTERVAL), ended()).await {
                 Ok(end) => return Ok(Some(end)),
-                Err(_) if Instant::now() >= deadline => return Err(timed_out(&self.what, limit)),
+                Err(_) if Instant::now() >= deadline => return Err(timeout_error(&self.what, limit)),
                 Err(_) => {}
             }
         }
@@ -131,14 +135,14 @@ impl Container {
         if self.is_frozen().await.unwrap_or(false) && podman_version(&self.docker).await.is_some() {
             self.set_frozen(false).await?;
         }
-        if !self.signal("SIGKILL").await? {
+        if !self.signal_if_running("SIGKILL").await? {
             return Ok(());
         }
         // Some engines leave a frozen container frozen with the signal pending; once thawed, it dies before it does anything else.
-        if timeout(SIGNAL_RETRY_INTERVAL, self.stopped()).await.is_err() && self.is_frozen().await? {
+        if timeout(SIGNAL_RETRY_INTERVAL, self.wait_for_exit_code()).await.is_err() && self.is_frozen().await? {
             self.set_frozen(false).await?;
         }
-        self.stopped_within(KILL_TIMEOUT).await.map(drop)
+        self.wait_for_exit_code_within(KILL_TIMEOUT).await.map(drop)
     }
 
     /// Freezes or thaws the container; succeeds if it is already in that state.
@@ -153,12 +157,12 @@ impl Container {
 
     /// Limits the container to this share of one processor, in thousandths; None removes the limit. False if it isn't set:
     /// without a cpu controller some engines refuse, and others report success but change nothing.
-    pub(super) async fn limit_cpu(&self, thousandths: Option<u32>) -> Result<bool> {
-        let quota = thousandths.map_or(-1, |share| CPU_PERIOD * i64::from(share) / 1_000);
+    pub(super) async fn try_limit_cpu(&self, millicores: Option<u32>) -> Result<bool> {
+        let quota = millicores.map_or(-1, |share| CPU_PERIOD * i64::from(share) / 1_000);
         let limits = ContainerUpdateBody { cpu_period: Some(CPU_PERIOD), cpu_quota: Some(quota), ..Default::default() };
         match self.docker.update_container(&self.id, limits).await {
             Err(err) if is_refusal(&err) => {
-                tracing::info!(id = self.id, why = reason(&err), "CPU limit refused");
+                tracing::info!(id = self.id, why = engine_error_message(&err), "CPU limit refused");
             }
             updated => updated.failed(&self.what)?,
         }
@@ -166,22 +170,22 @@ impl Container {
     }
 
     /// Waits until the container isn't running, and returns its exit code.
-    pub(super) async fn stopped(&self) -> Result<i64> {
+    pub(super) async fn wait_for_exit_code(&self) -> Result<i64> {
         let options = WaitContainerOptionsBuilder::new().condition("not-running").build();
         match pin!(self.docker.wait_container(&self.id, Some(options))).next().await {
             Some(Ok(answer)) => Ok(answer.status_code),
             Some(Err(Error::DockerContainerWaitError { code, .. })) => Ok(code),
-            Some(Err(err)) => Err(err.of(&self.what)),
-            None => Err(plain(&self.what, "the engine closed the connection")),
+            Some(Err(err)) => Err(err.to_runtime_error(&self.what)),
+            None => Err(runtime_error(&self.what, "the engine closed the connection")),
         }
     }
 
-    pub(super) async fn stopped_within(&self, limit: Duration) -> Result<i64> {
-        timeout(limit, self.stopped()).await.map_err(|_| timed_out(&self.what, limit))?
+    pub(super) async fn wait_for_exit_code_within(&self, limit: Duration) -> Result<i64> {
+        timeout(limit, self.wait_for_exit_code()).await.map_err(|_| timeout_error(&self.what, limit))?
     }
 
     /// Waits until the container is removed, or was before; false after `limit`.
-    pub(super) async fn is_removed_within(&self, limit: Duration) -> bool {
+    pub(super) async fn wait_until_removed(&self, limit: Duration) -> bool {
         let options = WaitContainerOptionsBuilder::new().condition("removed").build();
         timeout(limit, pin!(self.docker.wait_container(&self.id, Some(options))).next()).await.is_ok()
     }
@@ -193,25 +197,25 @@ impl Container {
         match self.docker.remove_container(&self.id, Some(options)).await {
             // Another program is removing it: wait, so that it is gone afterwards.
             Err(err) if is_refusal(&err) && self.state().await.is_ok_and(is_being_removed) => {
-                self.is_removed_within(REMOVAL_TIMEOUT).await;
+                self.wait_until_removed(REMOVAL_TIMEOUT).await;
                 Ok(())
             }
-            removed => unless_missing(removed, &self.what).map(drop),
+            removed => none_if_not_found(removed, &self.what).map(drop),
         }
     }
 
     /// Removes the container by its exact id if its labels are `ours`; returns whether they were.
-    pub(super) async fn remove_if(&self, ours: impl Fn(&Labels) -> bool) -> Result<bool> {
+    pub(super) async fn remove_if_labels_match(&self, labels_match: impl Fn(&Labels) -> bool) -> Result<bool> {
         let found = self.inspect().await?;
         let labels = found.config.and_then(|config| config.labels).unwrap_or_default();
-        let Some(id) = found.id.filter(|_| ours(&labels)) else { return Ok(false) };
+        let Some(id) = found.id.filter(|_| labels_match(&labels)) else { return Ok(false) };
         Self::new(&self.docker, &id, &self.what).remove().await.map(|()| true)
     }
 }
 
 /// Creates a container with a name, and returns its id or the engine's error. An engine finishes the request even if the caller has been
 /// cancelled, so `tasks` tracks it: a cleanup must wait for it first.
-pub(super) fn create_tracked(
+pub(super) fn spawn_create_container(
     docker: &Docker,
     tasks: &TaskTracker,
     name: &str,
@@ -253,7 +257,7 @@ mod tests {
                 ("POST", "/containers/c1/update", status, body.to_vec()),
                 ("GET", "/containers/c1/json", 200, container),
             ]);
-            assert_eq!(engine.container().limit_cpu(Some(100)).await.expect("an answer"), has, "{status} {quota}");
+            assert_eq!(engine.container().try_limit_cpu(Some(100)).await.expect("an answer"), has, "{status} {quota}");
         }
     }
 

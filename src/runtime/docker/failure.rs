@@ -9,7 +9,7 @@ use bollard::errors::Error;
 use tokio::sync::oneshot::error::RecvError;
 use tokio::task::JoinError;
 
-use super::text::safe_text;
+use super::text::escape_control_chars;
 use crate::runtime::{RuntimeError, install};
 
 pub(super) const START_HINT: &str = if cfg!(target_os = "macos") {
@@ -35,22 +35,26 @@ const ENDPOINTS_HINT: &str = if cfg!(target_os = "macos") {
 
 pub(super) const PORT_HINT: &str = "stop what listens on that port, or destroy this node and add it again";
 
-pub(super) fn plain(what: impl Into<String>, why: impl AsRef<str>) -> RuntimeError {
-    RuntimeError::new(what, safe_text(why.as_ref()))
+pub(super) fn runtime_error(operation: impl Into<String>, why: impl AsRef<str>) -> RuntimeError {
+    RuntimeError::new(operation, escape_control_chars(why.as_ref()))
 }
 
-pub(super) fn hinted(what: impl Into<String>, why: impl AsRef<str>, hint: impl Into<String>) -> RuntimeError {
-    plain(what, why).with_hint(hint)
+pub(super) fn error_with_hint(
+    operation: impl Into<String>,
+    why: impl AsRef<str>,
+    hint: impl Into<String>,
+) -> RuntimeError {
+    runtime_error(operation, why).with_hint(hint)
 }
 
-pub(super) fn timed_out(what: impl Into<String>, limit: Duration) -> RuntimeError {
-    plain(what, format!("not done after {} s", limit.as_secs_f32()))
+pub(super) fn timeout_error(operation: impl Into<String>, limit: Duration) -> RuntimeError {
+    runtime_error(operation, format!("not done after {} s", limit.as_secs_f32()))
 }
 
 /// An error that can be the cause of a runtime's error.
 pub(super) trait Cause: Display {
-    fn of(&self, what: &str) -> RuntimeError {
-        plain(what, self.to_string())
+    fn to_runtime_error(&self, operation: &str) -> RuntimeError {
+        runtime_error(operation, self.to_string())
     }
 }
 
@@ -61,9 +65,9 @@ impl Cause for JoinError {}
 impl Cause for RecvError {}
 
 impl Cause for Error {
-    fn of(&self, what: &str) -> RuntimeError {
-        let why = reason(self);
-        RuntimeError { hint: hint_for(&why), ..plain(what, why) }
+    fn to_runtime_error(&self, what: &str) -> RuntimeError {
+        let why = engine_error_message(self);
+        RuntimeError { hint: hint_for_error(&why), ..runtime_error(what, why) }
     }
 }
 
@@ -74,11 +78,11 @@ pub(super) trait ErrorContext<T> {
 
 impl<T, E: Cause> ErrorContext<T> for Result<T, E> {
     fn failed(self, what: &str) -> Result<T, RuntimeError> {
-        self.map_err(|cause| cause.of(what))
+        self.map_err(|cause| cause.to_runtime_error(what))
     }
 }
 
-pub(super) fn reason(err: &Error) -> String {
+pub(super) fn engine_error_message(err: &Error) -> String {
     match err {
         Error::DockerResponseServerError { message, .. } => message.trim().to_owned(),
         Error::DockerStreamError { error } => error.trim().to_owned(),
@@ -99,9 +103,9 @@ fn connection_error(err: &Error) -> String {
 }
 
 /// Known error texts and their next steps. Only hints may depend on texts: each engine has its own.
-fn hint_for(why: &str) -> Option<String> {
-    if why.contains("no socket") {
-        let install = install::docker().map(|command| format!("install it: {command}"));
+fn hint_for_error(error_text: &str) -> Option<String> {
+    if error_text.contains("no socket") {
+        let install = install::docker_install_command().map(|command| format!("install it: {command}"));
         return install.or_else(|| Some(START_HINT.to_owned()));
     }
     let table = [
@@ -113,10 +117,10 @@ fn hint_for(why: &str) -> Option<String> {
         ("is already in use by container", "remove what an earlier lab left: replab clean"),
         ("has active endpoints", ENDPOINTS_HINT),
     ];
-    table.into_iter().find(|(pattern, _)| why.contains(pattern)).map(|(_, hint)| hint.to_owned())
+    table.into_iter().find(|(pattern, _)| error_text.contains(pattern)).map(|(_, hint)| hint.to_owned())
 }
 
-pub(super) fn status(err: &Error) -> Option<u16> {
+pub(super) fn http_status(err: &Error) -> Option<u16> {
     match err {
         Error::DockerResponseServerError { status_code, .. } => Some(*status_code),
         _ => None,
@@ -125,18 +129,18 @@ pub(super) fn status(err: &Error) -> Option<u16> {
 
 /// Whether the engine answered with a refusal; else the connection failed.
 pub(super) fn is_refusal(err: &Error) -> bool {
-    status(err).is_some()
+    http_status(err).is_some()
 }
 
-pub(super) fn is_missing(err: &Error) -> bool {
-    status(err) == Some(404)
+pub(super) fn is_not_found(err: &Error) -> bool {
+    http_status(err) == Some(404)
 }
 
 /// The engine's answer; None if that is "not found".
-pub(super) fn unless_missing<T>(answer: Result<T, Error>, what: &str) -> Result<Option<T>, RuntimeError> {
+pub(super) fn none_if_not_found<T>(answer: Result<T, Error>, operation: &str) -> Result<Option<T>, RuntimeError> {
     match answer {
-        Err(err) if is_missing(&err) => Ok(None),
-        answer => answer.map(Some).failed(what),
+        Err(err) if is_not_found(&err) => Ok(None),
+        answer => answer.map(Some).failed(operation),
     }
 }
 
@@ -147,7 +151,7 @@ mod tests {
     #[test]
     fn engine_error_has_message_and_hint() {
         let message = "driver failed: listen tcp4 127.0.0.1:23999: bind: address already in use\n".to_owned();
-        let err = Error::DockerResponseServerError { status_code: 500, message }.of("start p");
+        let err = Error::DockerResponseServerError { status_code: 500, message }.to_runtime_error("start p");
         assert_eq!(err.why, "driver failed: listen tcp4 127.0.0.1:23999: bind: address already in use");
         assert!(err.hint.is_some_and(|hint| hint.contains("port")));
     }
@@ -155,7 +159,7 @@ mod tests {
     #[test]
     fn stale_endpoints_error_hints_at_restart() {
         let message = "error while removing network: network replab-0011aabb id 5f has active endpoints\n".to_owned();
-        let err = Error::DockerResponseServerError { status_code: 403, message }.of("remove network 5f");
+        let err = Error::DockerResponseServerError { status_code: 403, message }.to_runtime_error("remove network 5f");
         let hint = err.hint.expect("a hint");
         assert!(hint.contains("only a restart of the engine helps") && hint.contains("replab clean"), "{hint}");
     }
@@ -163,6 +167,6 @@ mod tests {
     #[test]
     fn the_innermost_cause_is_shown() {
         let err = Error::IOError { err: std::io::Error::from(std::io::ErrorKind::ConnectionRefused) };
-        assert!(reason(&err).contains("connection refused"), "{}", reason(&err));
+        assert!(engine_error_message(&err).contains("connection refused"), "{}", engine_error_message(&err));
     }
 }

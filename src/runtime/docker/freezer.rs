@@ -9,7 +9,7 @@ use super::connection::{self, Engine};
 use super::container::Container;
 use super::failure::{self, Cause as _};
 use super::image::Image;
-use super::text::safe_text;
+use super::text::escape_control_chars;
 use crate::runtime::{Result, owner};
 
 const OPERATION: &str = "try to freeze a container";
@@ -29,7 +29,7 @@ pub(super) enum Freezer {
 }
 
 /// Says that containers can't be frozen here, and why.
-pub fn cannot_freeze(why: &str) -> String {
+pub fn cannot_freeze_message(why: &str) -> String {
     format!("this engine can't freeze containers: {why}")
 }
 
@@ -37,16 +37,16 @@ const UNKNOWN: &str = "?";
 
 impl Freezer {
     /// The result to store: success, or a refusal that is final.
-    pub(super) async fn to_store(docker: &Docker, refusal: Option<String>) -> Self {
+    pub(super) async fn from_probe_result(docker: &Docker, refusal: Option<String>) -> Self {
         match refusal {
             None => Self::Works,
-            Some(why) if connection::never_freezes(docker).await => Self::Refuses(why),
+            Some(why) if connection::can_never_pause_containers(docker).await => Self::Refuses(why),
             Some(_) => Self::Unknown,
         }
     }
 
     /// The text of the label, without characters that a Dockerfile would interpret.
-    pub(super) fn label(&self) -> String {
+    pub(super) fn to_image_label(&self) -> String {
         match self {
             Self::Works => String::new(),
             Self::Refuses(why) => why.replace(['"', '\\', '$', '\n'], " "),
@@ -55,7 +55,7 @@ impl Freezer {
     }
 
     /// Parses the label; None is a missing or blank one.
-    pub(super) fn of_label(label: Option<&str>) -> Self {
+    pub(super) fn from_image_label(label: Option<&str>) -> Self {
         match label {
             None => Self::Works,
             Some(UNKNOWN) => Self::Unknown,
@@ -65,30 +65,34 @@ impl Freezer {
 }
 
 /// Why containers of this image can't be frozen, if so. Tests this on a temporary container.
-pub async fn no_freezer(engine: &Engine, image: &Image) -> Result<Option<String>> {
-    let body =
-        confine::offline(&image.id, &image.volumes, &["sleep", SLEEP_SECONDS], &owner::current(owner::new_lab_id()));
+pub async fn probe_freeze_refusal(engine: &Engine, image: &Image) -> Result<Option<String>> {
+    let body = confine::offline_container_body(
+        &image.id,
+        &image.volumes,
+        &["sleep", SLEEP_SECONDS],
+        &owner::this_process_as_owner(owner::new_lab_id()),
+    );
     let container = Container::create(&engine.docker, body, OPERATION).await?;
     let tried = tokio::time::timeout(TIMEOUT, async {
         container.start().await?;
-        refusal(&engine.docker, &container.id).await
+        freeze_refusal_reason(&engine.docker, &container.id).await
     });
-    let tried = tried.await.unwrap_or_else(|_| Err(failure::timed_out(OPERATION, TIMEOUT)));
+    let tried = tried.await.unwrap_or_else(|_| Err(failure::timeout_error(OPERATION, TIMEOUT)));
     container.remove().await?;
     tried
 }
 
 /// Why this running container can't be frozen, if so. One that has ended meanwhile proves nothing, and counts as one that can.
-pub(super) async fn refusal(docker: &Docker, id: &str) -> Result<Option<String>> {
-    let container = Container::new(docker, id, OPERATION);
-    let asked = docker.pause_container(id).await;
+pub(super) async fn freeze_refusal_reason(docker: &Docker, container_id: &str) -> Result<Option<String>> {
+    let container = Container::new(docker, container_id, OPERATION);
+    let asked = docker.pause_container(container_id).await;
     let state = container.state().await?;
     match asked {
         Ok(()) if state.paused == Some(true) => container.set_frozen(false).await.map(|()| None),
-        Err(err) if !failure::is_refusal(&err) => Err(err.of(OPERATION)),
+        Err(err) if !failure::is_refusal(&err) => Err(err.to_runtime_error(OPERATION)),
         _ if state.running != Some(true) => Ok(None),
         Ok(()) => Ok(Some("it says that a container is frozen, and it is not".to_owned())),
-        Err(err) => Ok(Some(safe_text(&failure::reason(&err)))),
+        Err(err) => Ok(Some(escape_control_chars(&failure::engine_error_message(&err)))),
     }
 }
 
@@ -107,14 +111,14 @@ mod tests {
             (r#"{"CgroupDriver":"none"}"#, "nie ma  jak"),
         ] {
             let engine = ScriptedEngine::new(vec![("GET", "/info", 200, info.as_bytes().to_vec())]);
-            let freezer = Freezer::to_store(&engine.docker, Some("nie ma $jak".to_owned())).await;
-            assert_eq!(freezer.label(), kept, "{info}");
-            assert_eq!(Freezer::of_label(Some(kept)).label(), kept);
+            let freezer = Freezer::from_probe_result(&engine.docker, Some("nie ma $jak".to_owned())).await;
+            assert_eq!(freezer.to_image_label(), kept, "{info}");
+            assert_eq!(Freezer::from_image_label(Some(kept)).to_image_label(), kept);
         }
         let silent = ScriptedEngine::new(Vec::new());
-        assert_eq!(Freezer::to_store(&silent.docker, Some("x".to_owned())).await, Freezer::Unknown);
-        assert_eq!(Freezer::to_store(&silent.docker, None).await.label(), "");
-        assert_eq!(Freezer::of_label(None), Freezer::Works);
+        assert_eq!(Freezer::from_probe_result(&silent.docker, Some("x".to_owned())).await, Freezer::Unknown);
+        assert_eq!(Freezer::from_probe_result(&silent.docker, None).await.to_image_label(), "");
+        assert_eq!(Freezer::from_image_label(None), Freezer::Works);
     }
 
     async fn refusal_for(status: u16, state: &str) -> Option<String> {
@@ -125,7 +129,7 @@ mod tests {
             ("POST", "/unpause", 204, Vec::new()),
             ("GET", "/containers/c1/json", 200, state),
         ]);
-        refusal(&engine.docker, "c1").await.expect("an answer")
+        freeze_refusal_reason(&engine.docker, "c1").await.expect("an answer")
     }
 
     #[tokio::test]

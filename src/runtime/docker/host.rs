@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use super::failure::hinted;
+use super::failure::error_with_hint;
 use crate::runtime::hash::hex;
-use crate::runtime::{Result, entries};
+use crate::runtime::{Result, dir_entry_paths};
 
 pub(super) const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 const OPERATION: &str = "find the Docker engine";
@@ -53,56 +53,64 @@ impl fmt::Display for EngineHost {
     }
 }
 
-pub(super) fn chosen() -> Result<EngineHost> {
+pub(super) fn configured_engine_host() -> Result<EngineHost> {
     let usual = || etcetera::home_dir().ok().map(|home| home.join(".docker"));
     let dir = env::var_os("DOCKER_CONFIG").map(PathBuf::from).or_else(usual);
-    choose(|name| env::var(name).ok().filter(|value| !value.is_empty()), dir.as_deref())
+    resolve_engine_host(|name| env::var(name).ok().filter(|value| !value.is_empty()), dir.as_deref())
 }
 
-fn choose(var: impl Fn(&str) -> Option<String>, dir: Option<&Path>) -> Result<EngineHost> {
-    if let Some(host) = var("DOCKER_HOST") {
-        let named = var("DOCKER_CERT_PATH").map(PathBuf::from).or_else(|| dir.map(Path::to_owned));
-        let certificates = named.filter(|_| var("DOCKER_TLS_VERIFY").is_some());
-        let is_unchecked = certificates.is_none() && var("DOCKER_TLS").is_some();
-        return checked(parse(&host, "DOCKER_HOST", certificates)?, is_unchecked, "DOCKER_TLS");
+fn resolve_engine_host(
+    env_var: impl Fn(&str) -> Option<String>,
+    docker_config_dir: Option<&Path>,
+) -> Result<EngineHost> {
+    if let Some(host) = env_var("DOCKER_HOST") {
+        let named = env_var("DOCKER_CERT_PATH").map(PathBuf::from).or_else(|| docker_config_dir.map(Path::to_owned));
+        let certificates = named.filter(|_| env_var("DOCKER_TLS_VERIFY").is_some());
+        let is_unchecked = certificates.is_none() && env_var("DOCKER_TLS").is_some();
+        return reject_unverified_tls(parse(&host, "DOCKER_HOST", certificates)?, is_unchecked, "DOCKER_TLS");
     }
-    let context = var("DOCKER_CONTEXT").or_else(|| current_context(dir?));
-    match (context, dir) {
-        (Some(name), Some(dir)) if name != "default" => of_context(dir, &name),
+    let context = env_var("DOCKER_CONTEXT").or_else(|| current_context(docker_config_dir?));
+    match (context, docker_config_dir) {
+        (Some(name), Some(dir)) if name != "default" => host_of_docker_context(dir, &name),
         _ => Ok(EngineHost::Socket(PathBuf::from(DEFAULT_SOCKET))),
     }
 }
 
-fn checked(host: EngineHost, is_unchecked: bool, source: &str) -> Result<EngineHost> {
-    if is_unchecked && matches!(host, EngineHost::Tcp(..)) {
-        let why =
-            format!("{source} asks for TLS without a check of the engine's certificate, and replab always checks it");
-        return Err(hinted(OPERATION, why, TLS_VERIFY_HINT));
+fn reject_unverified_tls(host: EngineHost, skips_tls_verify: bool, setting_name: &str) -> Result<EngineHost> {
+    if skips_tls_verify && matches!(host, EngineHost::Tcp(..)) {
+        let why = format!(
+            "{setting_name} asks for TLS without a check of the engine's certificate, and replab always checks it"
+        );
+        return Err(error_with_hint(OPERATION, why, TLS_VERIFY_HINT));
     }
     Ok(host)
 }
 
-fn parse(host: &str, source: &str, certificates: Option<PathBuf>) -> Result<EngineHost> {
+fn parse(host: &str, setting_name: &str, certificates: Option<PathBuf>) -> Result<EngineHost> {
     let text = host.trim();
     let is_path = ["/", "./", "../"].iter().any(|prefix| text.starts_with(prefix));
     let (kind, rest) = text.split_once("://").unwrap_or((if is_path { "unix" } else { "tcp" }, text));
     let found = match kind {
         "unix" => Some(EngineHost::Socket(PathBuf::from(if rest.is_empty() { DEFAULT_SOCKET } else { rest }))),
-        "ssh" => login(rest).map(EngineHost::Ssh),
-        "tcp" => address(rest).map(|address| EngineHost::Tcp(address, certificates)),
+        "ssh" => parse_ssh_login(rest).map(EngineHost::Ssh),
+        "tcp" => parse_tcp_address(rest).map(|address| EngineHost::Tcp(address, certificates)),
         "http" | "https" if !rest.is_empty() => {
             Some(EngineHost::Tcp(rest.trim_end_matches('/').to_owned(), certificates))
         }
         _ => None,
     };
     found.ok_or_else(|| {
-        hinted(OPERATION, format!("{source} is {host}, and replab can't use that as an engine's address"), ADDRESS_HINT)
+        error_with_hint(
+            OPERATION,
+            format!("{setting_name} is {host}, and replab can't use that as an engine's address"),
+            ADDRESS_HINT,
+        )
     })
 }
 
 /// Parses `[HOST][:PORT][/PATH]`, with docker's defaults for missing parts.
-fn address(text: &str) -> Option<String> {
-    let (host, port, path) = split_address(text);
+fn parse_tcp_address(text: &str) -> Option<String> {
+    let (host, port, path) = split_host_port_path(text);
     let (host, port) =
         (if host.is_empty() { "localhost" } else { host }, port.filter(|port| !port.is_empty()).unwrap_or("2375"));
     let is_name = !host.contains(char::is_whitespace) && (host.starts_with('[') || !host.contains(':'));
@@ -110,8 +118,8 @@ fn address(text: &str) -> Option<String> {
 }
 
 /// Parses `[USER@]HOST[:PORT][/PATH]`.
-fn login(text: &str) -> Option<SshLogin> {
-    let (to, port, path) = split_address(text);
+fn parse_ssh_login(text: &str) -> Option<SshLogin> {
+    let (to, port, path) = split_host_port_path(text);
     let port = port.map(str::parse).transpose().ok()?;
     let to = to.replace(['[', ']'], "");
     // ssh would take a name that starts with `-` for an option.
@@ -121,7 +129,7 @@ fn login(text: &str) -> Option<SshLogin> {
 }
 
 /// Splits `HOST[:PORT][/PATH]`.
-fn split_address(text: &str) -> (&str, Option<&str>, &str) {
+fn split_host_port_path(text: &str) -> (&str, Option<&str>, &str) {
     let (authority, path) = text.find('/').map_or((text, ""), |at| text.split_at(at));
     match authority.rsplit_once(':') {
         // Colons within brackets belong to an IPv6 address.
@@ -140,17 +148,17 @@ fn current_context(dir: &Path) -> Option<String> {
 }
 
 /// The engine of a context. The contexts' directories have hashes as names; each `meta.json` has the name of its context.
-fn of_context(dir: &Path, name: &str) -> Result<EngineHost> {
-    let mut contexts = entries(&dir.join("contexts/meta")).filter_map(|one| read_json(&one.join("meta.json")));
+fn host_of_docker_context(dir: &Path, name: &str) -> Result<EngineHost> {
+    let mut contexts = dir_entry_paths(&dir.join("contexts/meta")).filter_map(|one| read_json(&one.join("meta.json")));
     let context = contexts.find(|context| context["Name"] == name).unwrap_or_default();
     let (endpoint, source) = (&context["Endpoints"]["docker"], format!("the Docker context {name}"));
     let Some(host) = endpoint["Host"].as_str().filter(|host| !host.is_empty()) else {
         let why = format!("{source} isn't known, or names no engine");
-        return Err(hinted(OPERATION, why, "docker context ls shows the contexts"));
+        return Err(error_with_hint(OPERATION, why, "docker context ls shows the contexts"));
     };
     let certificates = dir.join("contexts/tls").join(hex(&Sha256::digest(name))).join("docker");
     let host = parse(host, &source, certificates.exists().then_some(certificates))?;
-    checked(host, endpoint["SkipTLSVerify"] == true, &source)
+    reject_unverified_tls(host, endpoint["SkipTLSVerify"] == true, &source)
 }
 
 #[cfg(test)]
@@ -158,7 +166,7 @@ mod tests {
     use super::*;
 
     fn chosen(vars: &[(&str, &str)], dir: Option<&Path>) -> Result<EngineHost> {
-        choose(|name| vars.iter().find(|(one, _)| *one == name).map(|(_, value)| (*value).to_owned()), dir)
+        resolve_engine_host(|name| vars.iter().find(|(one, _)| *one == name).map(|(_, value)| (*value).to_owned()), dir)
     }
 
     fn socket(path: &str) -> EngineHost {

@@ -10,7 +10,7 @@ use futures_util::StreamExt;
 use super::confine;
 use super::connection::Engine;
 use super::container::Container;
-use super::failure::{hinted, plain, unless_missing};
+use super::failure::{error_with_hint, none_if_not_found, runtime_error};
 use crate::model::POSTGRES;
 use crate::runtime::{Result, owner, versions};
 
@@ -31,22 +31,22 @@ impl Default for ImageChoice {
 }
 
 impl ImageChoice {
-    fn names(&self) -> Vec<String> {
-        let built = self.explicit.is_none().then(|| self.built_name());
-        [self.pulled_name()].into_iter().chain(built).collect()
+    fn candidate_image_names(&self) -> Vec<String> {
+        let built = self.explicit.is_none().then(|| self.locally_built_image_name());
+        [self.registry_image_name()].into_iter().chain(built).collect()
     }
 
-    pub(super) fn pulled_name(&self) -> String {
+    pub(super) fn registry_image_name(&self) -> String {
         self.explicit.clone().unwrap_or_else(|| format!("postgres:{}", self.major))
     }
 
     /// What to build if the named image is one that only the recipe builds, and no registry has.
-    pub fn buildable(&self) -> Option<Self> {
+    pub fn as_local_build(&self) -> Option<Self> {
         let major = self.explicit.as_ref()?.strip_prefix("replab/postgres:")?.parse().ok()?;
         Some(Self { explicit: None, major })
     }
 
-    pub(super) fn built_name(&self) -> String {
+    pub(super) fn locally_built_image_name(&self) -> String {
         format!("replab/postgres:{}", self.major)
     }
 }
@@ -66,46 +66,51 @@ pub struct Image {
 
 /// The image if this machine has it; an error if it can't be used.
 pub async fn find_image(engine: &Engine, choice: &ImageChoice) -> Result<Option<Image>> {
-    for name in choice.names() {
+    for name in choice.candidate_image_names() {
         let found = engine.docker.inspect_image(&name).await;
-        if let Some(found) = unless_missing(found, &format!("look for image {name}"))? {
-            return check(&engine.docker, name, found).await.map(Some);
+        if let Some(found) = none_if_not_found(found, &format!("look for image {name}"))? {
+            return validate_postgres_image(&engine.docker, name, found).await.map(Some);
         }
     }
     Ok(None)
 }
 
-async fn check(docker: &Docker, name: String, found: ImageInspect) -> Result<Image> {
+async fn validate_postgres_image(docker: &Docker, name: String, found: ImageInspect) -> Result<Image> {
     let what = format!("use image {name}");
-    let id = found.id.ok_or_else(|| plain(&what, "the engine returned no id"))?;
+    let id = found.id.ok_or_else(|| runtime_error(&what, "the engine returned no id"))?;
     let config = found.config.unwrap_or_default();
     let volumes = config.volumes.unwrap_or_default();
     let declared = config.env.iter().flatten().find_map(|pair| pair.strip_prefix("PG_MAJOR="));
     let major = match declared.and_then(|major| major.parse().ok()) {
         Some(major) => major,
-        None => query_major(docker, &id, &volumes, &what).await?,
+        None => query_postgres_major(docker, &id, &volumes, &what).await?,
     };
-    let warning =
-        versions::validate(major).map_err(|why| hinted(&what, why, "choose another version: --postgres 18"))?;
+    let warning = versions::check_major_with_warning(major)
+        .map_err(|why| error_with_hint(&what, why, "choose another version: --postgres 18"))?;
     Ok(Image { name, id, major, warning, volumes })
 }
 
 /// Runs `postgres --version` in a container of that image. There is no lab yet, so this process alone is the container's owner.
-async fn query_major(docker: &Docker, image: &str, volumes: &[String], what: &str) -> Result<u32> {
-    let body = confine::offline(image, volumes, &["postgres"], &owner::current(owner::new_lab_id()));
+async fn query_postgres_major(docker: &Docker, image: &str, volumes: &[String], operation: &str) -> Result<u32> {
+    let body = confine::offline_container_body(
+        image,
+        volumes,
+        &["postgres"],
+        &owner::this_process_as_owner(owner::new_lab_id()),
+    );
     let body = ContainerCreateBody { cmd: Some(vec!["--version".to_owned()]), ..body };
-    let container = Container::create(docker, body, what).await?;
-    let output = output_of(&container).await;
+    let container = Container::create(docker, body, operation).await?;
+    let output = run_and_capture_output(&container).await;
     container.remove().await?;
     let output = output?;
     let major = versions::parse_version(&output).map(|(_, major)| major);
-    major.ok_or_else(|| plain(what, format!("`postgres --version` says: {output}")))
+    major.ok_or_else(|| runtime_error(operation, format!("`postgres --version` says: {output}")))
 }
 
 /// Runs the container to its end.
-async fn output_of(container: &Container) -> Result<String> {
+async fn run_and_capture_output(container: &Container) -> Result<String> {
     container.start().await?;
-    container.stopped_within(VERSION_TIMEOUT).await?;
+    container.wait_for_exit_code_within(VERSION_TIMEOUT).await?;
     let options = LogsOptionsBuilder::new().stdout(true).stderr(true).build();
     let parts = container.docker.logs(&container.id, Some(options)).filter_map(async |part| part.ok());
     Ok(parts.map(|part| part.to_string()).collect::<String>().await.trim().to_owned())
@@ -117,11 +122,11 @@ mod tests {
 
     #[test]
     fn official_image_is_preferred() {
-        assert_eq!(ImageChoice::default().names(), ["postgres:18", "replab/postgres:18"]);
+        assert_eq!(ImageChoice::default().candidate_image_names(), ["postgres:18", "replab/postgres:18"]);
         let named = ImageChoice { explicit: Some("my/pg".into()), major: 17 };
-        assert_eq!((named.names(), named.buildable()), (vec!["my/pg".to_owned()], None));
+        assert_eq!((named.candidate_image_names(), named.as_local_build()), (vec!["my/pg".to_owned()], None));
         let ours = ImageChoice { explicit: Some("replab/postgres:16".into()), major: 18 };
-        assert_eq!(ours.buildable(), Some(ImageChoice { explicit: None, major: 16 }));
+        assert_eq!(ours.as_local_build(), Some(ImageChoice { explicit: None, major: 16 }));
     }
 
     #[test]

@@ -7,9 +7,9 @@ use tokio::time::timeout;
 use super::DockerRuntime;
 use super::archive::{self, DATA, NEW_DATA, PRIVATE};
 use super::container::Container;
-use super::failure::hinted;
+use super::failure::error_with_hint;
 use super::kept_container::KeptContainer;
-use super::text::{quoted, safe_lines};
+use super::text::{sanitize_multiline, shell_quote};
 use crate::model::NodeName;
 use crate::runtime::{JobOutput, NodeJob, Result};
 
@@ -27,19 +27,19 @@ const LAST_EVENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl DockerRuntime {
     pub(super) async fn run_job(&self, node: &NodeName, container: &Container, job: &NodeJob) -> Result<JobOutput> {
-        let code = match self.nodes.kept_idle(node) {
-            Some(kept) => self.run_in_kept(node, container, &kept, job).await?,
-            None => self.run_in_stopped(node, container, job).await?,
+        let code = match self.nodes.idle_kept_container(node) {
+            Some(kept) => self.run_job_in_kept_container(node, container, &kept, job).await?,
+            None => self.run_job_in_stopped_container(node, container, job).await?,
         };
         if code == 0 && job.silent {
             return Ok(JobOutput { code: Some(0), output: String::new() });
         }
-        let output = archive::read(container, OUTPUT).await?.unwrap_or_default();
-        Ok(JobOutput { code: (code <= SIGNAL_BASE).then_some(code), output: safe_lines(tail(&output)) })
+        let output = archive::read_container_file(container, OUTPUT).await?.unwrap_or_default();
+        Ok(JobOutput { code: (code <= SIGNAL_BASE).then_some(code), output: sanitize_multiline(output_tail(&output)) })
     }
 
     /// Returns the job's exit code. If the job is cut short, the container is killed and no longer kept.
-    async fn run_in_kept(
+    async fn run_job_in_kept_container(
         &self,
         node: &NodeName,
         container: &Container,
@@ -48,36 +48,37 @@ impl DockerRuntime {
     ) -> Result<i64> {
         let run = async {
             if !job.before.is_empty() {
-                self.pack(&container.what)?.node_files(&job.before)?.upload(container).await?;
+                self.new_server_owned_archive(&container.what)?.add_node_files(&job.before)?.upload(container).await?;
             }
-            kept.run(&kept_script(job)?, job.limit, &container.what).await
+            kept.run_script_to_exit_code(&script_for_kept_container(job)?, job.limit, &container.what).await
         };
         let code = run.await;
         if code.is_err() {
-            self.nodes.with(node, |entry| entry.kept = None);
+            self.nodes.with_entry(node, |entry| entry.kept = None);
             container.kill().await?;
         }
         code
     }
 
     /// Returns the job's exit code. The container's events meanwhile don't concern the server, so they are suppressed.
-    async fn run_in_stopped(&self, node: &NodeName, container: &Container, job: &NodeJob) -> Result<i64> {
+    async fn run_job_in_stopped_container(&self, node: &NodeName, container: &Container, job: &NodeJob) -> Result<i64> {
         let what = &container.what;
-        self.remove_mark(node, container).await?;
+        self.clear_keep_container_flag(node, container).await?;
         if container.is_running().await? {
-            return Err(hinted(what, "the server is running", format!("stop it first: stop {node}")));
+            return Err(error_with_hint(what, "the server is running", format!("stop it first: stop {node}")));
         }
-        let pack = self.pack(what)?.file(FILE, &script(job)?)?.file(OUTPUT, "")?;
-        pack.node_files(&job.before)?.upload(container).await?;
+        let pack =
+            self.new_server_owned_archive(what)?.add_file(FILE, &job_shell_script(job)?)?.add_file(OUTPUT, "")?;
+        pack.add_node_files(&job.before)?.upload(container).await?;
         // An empty file means that there is no job.
-        let withdrawal = self.pack(what)?.file(FILE, "")?;
-        let end_reported = self.nodes.start_job(&container.id);
+        let withdrawal = self.new_server_owned_archive(what)?.add_file(FILE, "")?;
+        let end_reported = self.nodes.register_job(&container.id);
         if let Err(err) = container.start().await {
             self.nodes.forget_job(&container.id);
             withdrawal.upload(container).await?;
             return Err(err);
         }
-        let code = container.stopped_within(job.limit).await;
+        let code = container.wait_for_exit_code_within(job.limit).await;
         if code.is_err() {
             container.kill().await?;
             withdrawal.upload(container).await?;
@@ -90,18 +91,22 @@ impl DockerRuntime {
 
 /// `exec` makes the program the container's first process. If files must be written after it, the shell
 /// stays and writes them; the script may then hold passwords, so it is deleted first.
-fn script(job: &NodeJob) -> Result<String> {
+fn job_shell_script(job: &NodeJob) -> Result<String> {
     if job.after.is_empty() && !job.replaces_data {
-        return Ok(format!("exec {}\n", call(job)));
+        return Ok(format!("exec {}\n", job_command_line(job)));
     }
-    Ok(format!("rm -f {RUNNING_FILE}\numask 077\n{}{}", work(job), archive::script(&job.after)?))
+    Ok(format!(
+        "rm -f {RUNNING_FILE}\numask 077\n{}{}",
+        job_shell_commands(job),
+        archive::file_writing_script(&job.after)?
+    ))
 }
 
 /// The job's commands. One that fills a new data directory leaves the old one alone until it has succeeded. Then the
 /// old one's entries are removed, but not the directory itself, which can't be renamed if it is part of the image.
 /// `postgresql.conf` is moved among the last, and a server doesn't start without it.
-fn work(job: &NodeJob) -> String {
-    let call = call(job);
+fn job_shell_commands(job: &NodeJob) -> String {
+    let call = job_command_line(job);
     if !job.replaces_data {
         return format!("{call} || exit $?\n");
     }
@@ -113,22 +118,22 @@ fn work(job: &NodeJob) -> String {
 }
 
 /// The script for a kept container, whose first process keeps running and reports the end.
-fn kept_script(job: &NodeJob) -> Result<String> {
-    let (work, after) = (work(job), archive::script(&job.after)?);
+fn script_for_kept_container(job: &NodeJob) -> Result<String> {
+    let (work, after) = (job_shell_commands(job), archive::file_writing_script(&job.after)?);
     Ok(format!("(\nrm -f {DATA}/postmaster.pid\n{work}{after}) >{OUTPUT} 2>&1 </dev/null\necho \"ended $?\"\n"))
 }
 
-fn call(job: &NodeJob) -> String {
+fn job_command_line(job: &NodeJob) -> String {
     let mut words = vec!["env".to_owned()];
     let data = if job.replaces_data { NEW_DATA } else { DATA };
     let filled_in = |text: &str| text.replace("{data}", data).replace("{private}", PRIVATE);
-    words.extend(job.env.iter().map(|(name, value)| quoted(&format!("{name}={}", filled_in(value)))));
-    words.push(quoted(&job.program));
-    words.extend(job.args.iter().map(|arg| quoted(&filled_in(arg))));
+    words.extend(job.env.iter().map(|(name, value)| shell_quote(&format!("{name}={}", filled_in(value)))));
+    words.push(shell_quote(&job.program));
+    words.extend(job.args.iter().map(|arg| shell_quote(&filled_in(arg))));
     words.join(" ")
 }
 
-fn tail(output_text: &str) -> &str {
+fn output_tail(output_text: &str) -> &str {
     let from = output_text.char_indices().rev().nth(OUTPUT_CHARS - 1).map_or(0, |(at, _)| at);
     &output_text[from..]
 }
@@ -148,14 +153,14 @@ mod tests {
             ..NodeJob::default()
         };
         let want = r"exec env 'PGPASSFILE=/replab/private/passfile' 'pg_rewind' '-D' '/replab/data' 'it'\''s'";
-        assert_eq!(script(&job).unwrap().trim_end(), want);
+        assert_eq!(job_shell_script(&job).unwrap().trim_end(), want);
     }
 
     #[test]
     fn after_files_are_written_only_on_success() {
         let file = NodeFile { path: NodePath::Data("standby.signal".into()), text: String::new() };
         let job = NodeJob { program: "pg_rewind".into(), after: vec![file], ..NodeJob::default() };
-        let script = script(&job).unwrap();
+        let script = job_shell_script(&job).unwrap();
         let at = |part: &str| script.find(part).unwrap_or_else(|| panic!("{part} is not in {script}"));
         assert!(at("rm -f /replab/job.taken") < at("env 'pg_rewind' || exit $?"));
         assert!(at("env 'pg_rewind' || exit $?") < at("/replab/data/standby.signal"));
@@ -170,7 +175,7 @@ mod tests {
             replaces_data: true,
             ..NodeJob::default()
         };
-        for script in [script(&job).unwrap(), kept_script(&job).unwrap()] {
+        for script in [job_shell_script(&job).unwrap(), script_for_kept_container(&job).unwrap()] {
             let at = |part: &str| script.find(part).unwrap_or_else(|| panic!("{part} is not in {script}"));
             let (call, gone) =
                 (at("'pg_basebackup' '-D/replab/data.new'"), at("find /replab/data -mindepth 1 -delete"));
@@ -185,8 +190,8 @@ mod tests {
     #[test]
     fn the_end_of_a_long_output_is_kept() {
         let output = "ä".repeat(OUTPUT_CHARS) + "end";
-        assert!(tail(&output).ends_with("end"));
-        assert_eq!(tail(&output).chars().count(), OUTPUT_CHARS);
-        assert_eq!(tail("short"), "short");
+        assert!(output_tail(&output).ends_with("end"));
+        assert_eq!(output_tail(&output).chars().count(), OUTPUT_CHARS);
+        assert_eq!(output_tail("short"), "short");
     }
 }

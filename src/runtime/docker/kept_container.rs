@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::container::Container;
-use super::failure::{self, ErrorContext as _, plain};
+use super::failure::{self, ErrorContext as _, runtime_error};
 use crate::model::NodeName;
 use crate::model::nodes::sample::NodeState;
 use crate::runtime::Result;
@@ -71,13 +71,17 @@ impl KeptContainer {
         let AttachContainerResults { input, output } = docker.attach_container(id, Some(options)).await.failed(what)?;
         container.start().await?;
         let phase = watch::Sender::new(ContainerPhase::Serving);
-        let listener =
-            AbortOnDropHandle::new(tokio::spawn(listen(output, phase.clone(), node.clone(), events.clone())));
+        let listener = AbortOnDropHandle::new(tokio::spawn(track_phase_from_output(
+            output,
+            phase.clone(),
+            node.clone(),
+            events.clone(),
+        )));
         Ok(Self { node: node.clone(), events: events.clone(), input: Mutex::new(input), phase, _listener: listener })
     }
 
     pub(super) async fn report_running(&self) {
-        self.events.state(&self.node, NodeState::Running).await;
+        self.events.send_state(&self.node, NodeState::Running).await;
     }
 
     /// The exit code of the last server or program; None unless the container is idle.
@@ -88,7 +92,7 @@ impl KeptContainer {
         }
     }
 
-    pub(super) fn is_serving(&self) -> bool {
+    pub(super) fn is_server_running(&self) -> bool {
         *self.phase.borrow() == ContainerPhase::Serving
     }
 
@@ -97,60 +101,60 @@ impl KeptContainer {
     }
 
     /// Stops the server; succeeds if the container is idle.
-    pub(super) async fn stop(&self, container: &Container, limit: Duration) -> Result<()> {
+    pub(super) async fn stop_server(&self, container: &Container, limit: Duration) -> Result<()> {
         if self.exit_code().is_none() {
-            container.request_stop(limit, || self.phase_after(ContainerPhase::Serving)).await?;
+            container.request_stop(limit, || self.wait_for_phase_after(ContainerPhase::Serving)).await?;
         }
         Ok(())
     }
 
-    pub(super) async fn run(&self, script: &str, limit: Duration, what: &str) -> Result<i64> {
+    pub(super) async fn run_script_to_exit_code(&self, script: &str, limit: Duration, operation: &str) -> Result<i64> {
         self.phase.send_replace(ContainerPhase::RunningJob);
-        self.send_script(script, what).await?;
-        match timeout(limit, self.phase_after(ContainerPhase::RunningJob)).await {
+        self.send_script(script, operation).await?;
+        match timeout(limit, self.wait_for_phase_after(ContainerPhase::RunningJob)).await {
             Ok(ContainerPhase::Idle(code)) => Ok(code),
-            Ok(_) => Err(plain(what, "its container went down meanwhile")),
-            Err(_) => Err(failure::timed_out(what, limit)),
+            Ok(_) => Err(runtime_error(operation, "its container went down meanwhile")),
+            Err(_) => Err(failure::timeout_error(operation, limit)),
         }
     }
 
     /// Starts the server again, in a container that stays kept.
-    pub(super) async fn serve(&self, what: &str) -> Result<()> {
+    pub(super) async fn restart_server(&self, operation: &str) -> Result<()> {
         self.phase.send_replace(ContainerPhase::Serving);
-        self.send_script("serve \"$@\"\n", what).await?;
+        self.send_script("serve \"$@\"\n", operation).await?;
         self.report_running().await;
         Ok(())
     }
 
     /// Starts the server in place of the first process and releases the container. After success no command is still in flight.
-    pub(super) async fn release(&self, what: &str) -> Result<()> {
+    pub(super) async fn exec_server_as_main_process(&self, operation: &str) -> Result<()> {
         self.phase.send_replace(ContainerPhase::Releasing);
-        self.send_script(&format!("trap - INT\necho '{FREE}'\nexec postgres \"$@\" </dev/null\n"), what).await?;
-        match timeout(RELEASE_TIMEOUT, self.phase_after(ContainerPhase::Releasing)).await {
+        self.send_script(&format!("trap - INT\necho '{FREE}'\nexec postgres \"$@\" </dev/null\n"), operation).await?;
+        match timeout(RELEASE_TIMEOUT, self.wait_for_phase_after(ContainerPhase::Releasing)).await {
             Ok(ContainerPhase::Released) => Ok(()),
-            Ok(_) => Err(plain(what, "its container stopped before it received the start command")),
-            Err(_) => Err(plain(what, "its container did not confirm the start command")),
+            Ok(_) => Err(runtime_error(operation, "its container stopped before it received the start command")),
+            Err(_) => Err(runtime_error(operation, "its container did not confirm the start command")),
         }
     }
 
-    async fn send_script(&self, script: &str, what: &str) -> Result<()> {
+    async fn send_script(&self, script: &str, operation: &str) -> Result<()> {
         let mut input = self.input.lock().await;
         let sent = async {
             input.write_all(format!("{script}{END_OF_COMMAND}\n").as_bytes()).await?;
             input.flush().await
         };
-        sent.await.map_err(|err| plain(what, format!("can't send a command to its container: {err}")))
+        sent.await.map_err(|err| runtime_error(operation, format!("can't send a command to its container: {err}")))
     }
 
     /// Waits until this phase is over, and returns the next one.
-    async fn phase_after(&self, phase: ContainerPhase) -> ContainerPhase {
+    async fn wait_for_phase_after(&self, phase: ContainerPhase) -> ContainerPhase {
         let mut phases = self.phase.subscribe();
         // The sender lives as long as `self`.
         phases.wait_for(|now| *now != phase).await.map_or(ContainerPhase::Gone, |now| *now)
     }
 }
 
-async fn listen(
+async fn track_phase_from_output(
     mut output: Pin<Box<dyn Stream<Item = std::result::Result<LogOutput, Error>> + Send>>,
     phase: watch::Sender<ContainerPhase>,
     node: NodeName,
@@ -160,10 +164,10 @@ async fn listen(
     while let Some(Ok(part)) = output.next().await {
         let LogOutput::StdOut { message } = part else { continue };
         buffer.push_str(&String::from_utf8_lossy(&message));
-        while let Some(next) = next_phase(&mut buffer) {
+        while let Some(next) = take_next_reported_phase(&mut buffer) {
             let before = phase.send_replace(next);
             if let (ContainerPhase::Serving, ContainerPhase::Idle(code)) = (before, next) {
-                events.state(&node, NodeState::Exited(Some(code))).await;
+                events.send_state(&node, NodeState::Exited(Some(code))).await;
             }
         }
     }
@@ -171,7 +175,7 @@ async fn listen(
 }
 
 /// Removes lines up to the first one that reports a new phase.
-fn next_phase(buffer: &mut String) -> Option<ContainerPhase> {
+fn take_next_reported_phase(buffer: &mut String) -> Option<ContainerPhase> {
     while let Some(end) = buffer.find('\n') {
         let line: String = buffer.drain(..=end).collect();
         if line.trim() == FREE {
@@ -191,9 +195,9 @@ mod tests {
     #[test]
     fn phases_are_parsed_from_complete_lines() {
         let mut buffer = "x\nended 1".to_owned();
-        assert_eq!(next_phase(&mut buffer), None);
+        assert_eq!(take_next_reported_phase(&mut buffer), None);
         buffer.push_str("37\nended 0\nfree\nended");
-        let phases = [(); 4].map(|()| next_phase(&mut buffer));
+        let phases = [(); 4].map(|()| take_next_reported_phase(&mut buffer));
         assert_eq!(
             phases,
             [Some(ContainerPhase::Idle(137)), Some(ContainerPhase::Idle(0)), Some(ContainerPhase::Released), None]

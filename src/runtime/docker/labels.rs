@@ -14,19 +14,19 @@ pub(super) const MAKER: &str = "replab.maker";
 
 pub(super) type Labels = HashMap<String, String>;
 
-pub(super) fn of_lab(owner: &Owner) -> Labels {
+pub(super) fn lab_labels(owner: &Owner) -> Labels {
     owner::to_labels(owner).into_iter().collect()
 }
 
-pub(super) fn of_node(owner: &Owner, node: &NodeName) -> Labels {
-    let mut labels = of_lab(owner);
+pub(super) fn node_labels(owner: &Owner, node: &NodeName) -> Labels {
+    let mut labels = lab_labels(owner);
     labels.insert(NODE.to_owned(), node.to_string());
     // Overrides the image's label: a node doesn't belong to the lab that built its image.
     labels.insert(MAKER.to_owned(), String::new());
     labels
 }
 
-pub(super) fn of_maker(owner: &Owner) -> Labels {
+pub(super) fn creator_labels(owner: &Owner) -> Labels {
     HashMap::from([(MAKER.to_owned(), serde_json::to_string(owner).expect("an owner is plain data"))])
 }
 
@@ -34,25 +34,25 @@ pub(super) fn owner_of(labels: &Labels) -> Option<Owner> {
     if let Some(json) = labels.get(MAKER).filter(|json| !json.is_empty()) {
         return serde_json::from_str(json).ok();
     }
-    owner::from_labels(|key| non_empty(labels, key))
+    owner::from_labels(|key| non_empty_value(labels, key))
 }
 
-pub(super) fn non_empty<'a>(labels: &'a Labels, key: &str) -> Option<&'a str> {
+pub(super) fn non_empty_value<'a>(labels: &'a Labels, key: &str) -> Option<&'a str> {
     labels.get(key).map(String::as_str).filter(|value| !value.is_empty())
 }
 
-pub(super) fn is_ours(labels: &Labels) -> bool {
-    non_empty(labels, LAB).is_some() || non_empty(labels, MAKER).is_some()
+pub(super) fn has_replab_label(labels: &Labels) -> bool {
+    non_empty_value(labels, LAB).is_some() || non_empty_value(labels, MAKER).is_some()
 }
 
 /// An engine's filter for this label, or for this label and value (`key=value`).
-pub(super) fn filter(label: &str) -> HashMap<String, Vec<String>> {
+pub(super) fn label_filter(label: &str) -> HashMap<String, Vec<String>> {
     HashMap::from([("label".to_owned(), vec![label.to_owned()])])
 }
 
 /// The label and value of a lab, for `filter`.
-pub(super) fn with_lab(lab: &str) -> String {
-    format!("{LAB}={lab}")
+pub(super) fn lab_label_selector(lab_id: &str) -> String {
+    format!("{LAB}={lab_id}")
 }
 
 #[cfg(test)]
@@ -66,14 +66,14 @@ mod tests {
 
     #[test]
     fn owner_round_trips_through_labels() {
-        assert_eq!(owner_of(&of_lab(&sample_owner())), Some(sample_owner()));
-        assert_eq!(owner_of(&of_maker(&sample_owner())), Some(sample_owner()));
+        assert_eq!(owner_of(&lab_labels(&sample_owner())), Some(sample_owner()));
+        assert_eq!(owner_of(&creator_labels(&sample_owner())), Some(sample_owner()));
     }
 
     #[test]
     fn blank_labels_do_not_imply_ownership() {
         let blank = HashMap::from([(MAKER.to_owned(), String::new()), (LAB.to_owned(), String::new())]);
-        assert!(!is_ours(&blank) && owner_of(&blank).is_none());
-        assert!(is_ours(&of_lab(&sample_owner())));
+        assert!(!has_replab_label(&blank) && owner_of(&blank).is_none());
+        assert!(has_replab_label(&lab_labels(&sample_owner())));
     }
 }

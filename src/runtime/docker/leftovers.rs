@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 
 use super::connection::Engine;
 use super::container::Container;
-use super::failure::{ErrorContext as _, plain, unless_missing};
+use super::failure::{ErrorContext as _, none_if_not_found, runtime_error};
 use super::labels::{self, Labels};
 use super::{listing, network};
 use crate::runtime::{Leftover, Owner, Result};
@@ -16,30 +16,30 @@ const NETWORK: &str = "network";
 const TEMPLATE_IMAGE: &str = "template image";
 
 /// The containers and networks of all labs, containers first, because a network in use can't be removed. `alive` reports whether an owner still runs.
-pub async fn leftovers(engine: &Engine, alive: impl Fn(&Owner) -> bool) -> Result<Vec<Leftover>> {
+pub async fn list_leftovers(engine: &Engine, is_owner_alive: impl Fn(&Owner) -> bool) -> Result<Vec<Leftover>> {
     let docker = &engine.docker;
     let (nodes, makers, networks) = tokio::try_join!(
-        containers(docker, labels::LAB),
-        containers(docker, labels::MAKER),
-        networks(docker, labels::LAB)
+        list_labelled_containers(docker, labels::LAB),
+        list_labelled_containers(docker, labels::MAKER),
+        list_labelled_networks(docker, labels::LAB)
     )?;
     // Nodes have a blank `MAKER` label and are in the first list already.
-    let makers = makers.into_iter().filter(|found| labels::non_empty(&found.labels, labels::MAKER).is_some());
-    let ours = nodes.into_iter().chain(makers).chain(networks).filter(|found| labels::is_ours(&found.labels));
+    let makers = makers.into_iter().filter(|found| labels::non_empty_value(&found.labels, labels::MAKER).is_some());
+    let ours = nodes.into_iter().chain(makers).chain(networks).filter(|found| labels::has_replab_label(&found.labels));
     let leftover = |DockerResource { kind, id, name, labels }| {
         let owner = labels::owner_of(&labels);
-        Leftover { kind: kind.to_owned(), id, name, alive: owner.as_ref().is_some_and(&alive), owner }
+        Leftover { kind: kind.to_owned(), id, name, alive: owner.as_ref().is_some_and(&is_owner_alive), owner }
     };
     Ok(ours.map(leftover).collect())
 }
 
 /// The template images and relay images, a cache that all labs share.
-pub async fn templates(engine: &Engine) -> Result<Vec<Leftover>> {
-    let options = ListImagesOptionsBuilder::new().filters(&labels::filter(labels::TEMPLATE)).build();
+pub async fn list_cached_images(engine: &Engine) -> Result<Vec<Leftover>> {
+    let options = ListImagesOptionsBuilder::new().filters(&labels::label_filter(labels::TEMPLATE)).build();
     let found = engine.docker.list_images(Some(options)).await.failed("list images")?;
     let listed = found.into_iter().map(|image| {
         let name = image.repo_tags.first().cloned().unwrap_or_else(|| "(without a name)".to_owned());
-        Leftover::cached(TEMPLATE_IMAGE, image.id, name)
+        Leftover::shared_cache_entry(TEMPLATE_IMAGE, image.id, name)
     });
     Ok(listed.collect())
 }
@@ -48,19 +48,19 @@ pub async fn templates(engine: &Engine) -> Result<Vec<Leftover>> {
 pub async fn remove(engine: &Engine, leftover: &Leftover) -> Result<()> {
     let docker = &engine.docker;
     match leftover.kind.as_str() {
-        CONTAINER => remove_container(docker, &leftover.id, labels::is_ours).await,
-        NETWORK => network::remove(docker, &leftover.id, labels::is_ours).await,
+        CONTAINER => remove_container(docker, &leftover.id, labels::has_replab_label).await,
+        NETWORK => network::remove(docker, &leftover.id, labels::has_replab_label).await,
         TEMPLATE_IMAGE => remove_template(docker, &leftover.id).await,
-        kind => Err(plain(format!("remove {}", leftover.name), format!("a {kind} is not a Docker resource"))),
+        kind => Err(runtime_error(format!("remove {}", leftover.name), format!("a {kind} is not a Docker resource"))),
     }
 }
 
-pub(super) async fn remove_lab(docker: &Docker, lab: &str) -> Result<()> {
-    let ours = |labels: &Labels| labels::non_empty(labels, labels::LAB) == Some(lab);
-    let label = labels::with_lab(lab);
-    let found = containers(docker, &label).await?;
+pub(super) async fn remove_lab(docker: &Docker, lab_id: &str) -> Result<()> {
+    let ours = |labels: &Labels| labels::non_empty_value(labels, labels::LAB) == Some(lab_id);
+    let label = labels::lab_label_selector(lab_id);
+    let found = list_labelled_containers(docker, &label).await?;
     let removed = join_all(found.iter().map(|container| remove_container(docker, &container.id, ours))).await;
-    for found in networks(docker, &label).await? {
+    for found in list_labelled_networks(docker, &label).await? {
         network::remove(docker, &found.id, ours).await?;
     }
     removed.into_iter().collect()
@@ -74,8 +74,8 @@ struct DockerResource {
     labels: Labels,
 }
 
-async fn containers(docker: &Docker, label: &str) -> Result<Vec<DockerResource>> {
-    let listed = listing::containers(docker, label).await.failed("list containers")?;
+async fn list_labelled_containers(docker: &Docker, label: &str) -> Result<Vec<DockerResource>> {
+    let listed = listing::list_containers(docker, label).await.failed("list containers")?;
     let found = listed.into_iter().filter_map(|container| {
         let name = container.names.unwrap_or_default().into_iter().next().unwrap_or_default();
         let (name, labels) = (name.trim_start_matches('/').to_owned(), container.labels.unwrap_or_default());
@@ -84,7 +84,7 @@ async fn containers(docker: &Docker, label: &str) -> Result<Vec<DockerResource>>
     Ok(found.collect())
 }
 
-async fn networks(docker: &Docker, label: &str) -> Result<Vec<DockerResource>> {
+async fn list_labelled_networks(docker: &Docker, label: &str) -> Result<Vec<DockerResource>> {
     let found = network::list(docker, label).await?.into_iter().filter_map(|network| {
         let (name, labels) = (network.name.unwrap_or_default(), network.labels.unwrap_or_default());
         Some(DockerResource { kind: NETWORK, id: network.id?, name, labels })
@@ -92,25 +92,25 @@ async fn networks(docker: &Docker, label: &str) -> Result<Vec<DockerResource>> {
     Ok(found.collect())
 }
 
-async fn remove_container(docker: &Docker, id: &str, ours: impl Fn(&Labels) -> bool) -> Result<()> {
+async fn remove_container(docker: &Docker, id: &str, labels_match: impl Fn(&Labels) -> bool) -> Result<()> {
     let container = Container::new(docker, id, &format!("remove container {id}"));
-    let Some((exact_id, labels)) = container.find().await? else { return Ok(()) };
+    let Some((exact_id, labels)) = container.inspect_id_and_labels().await? else { return Ok(()) };
     if exact_id.as_deref() != Some(id) {
-        return Err(plain(container.what, "that is not its exact id"));
+        return Err(runtime_error(container.what, "that is not its exact id"));
     }
-    if !ours(&labels) {
-        return Err(plain(container.what, "it doesn't carry replab's label"));
+    if !labels_match(&labels) {
+        return Err(runtime_error(container.what, "it doesn't carry replab's label"));
     }
     container.remove().await
 }
 
 async fn remove_template(docker: &Docker, id: &str) -> Result<()> {
     let what = format!("remove template image {id}");
-    let Some(found) = unless_missing(docker.inspect_image(id).await, &what)? else { return Ok(()) };
+    let Some(found) = none_if_not_found(docker.inspect_image(id).await, &what)? else { return Ok(()) };
     let labels = found.config.and_then(|config| config.labels).unwrap_or_default();
-    if found.id.as_deref() != Some(id) || labels::non_empty(&labels, labels::TEMPLATE).is_none() {
-        return Err(plain(what, "it doesn't carry replab's label"));
+    if found.id.as_deref() != Some(id) || labels::non_empty_value(&labels, labels::TEMPLATE).is_none() {
+        return Err(runtime_error(what, "it doesn't carry replab's label"));
     }
     let options = RemoveImageOptionsBuilder::new().force(false).build();
-    unless_missing(docker.remove_image(id, Some(options), None).await, &what).map(drop)
+    none_if_not_found(docker.remove_image(id, Some(options), None).await, &what).map(drop)
 }

@@ -9,18 +9,18 @@ use serde_json::Value;
 use super::labels;
 
 /// All containers with this label, running or not.
-pub(super) async fn containers(docker: &Docker, label: &str) -> Result<Vec<ContainerSummary>, Error> {
-    let which = ListContainersOptionsBuilder::new().all(true).filters(&labels::filter(label)).build();
+pub(super) async fn list_containers(docker: &Docker, label: &str) -> Result<Vec<ContainerSummary>, Error> {
+    let which = ListContainersOptionsBuilder::new().all(true).filters(&labels::label_filter(label)).build();
     match docker.list_containers(Some(which)).await {
         Err(Error::JsonDataError { message, contents, column }) => {
-            read(&contents).ok_or(Error::JsonDataError { message, contents, column })
+            parse_container_list(&contents).ok_or(Error::JsonDataError { message, contents, column })
         }
         listed => listed,
     }
 }
 
 /// Podman's `stopped` means ended and not cleaned up yet: such a container never restarts automatically. Any other unknown state becomes none.
-fn read(contents: &str) -> Option<Vec<ContainerSummary>> {
+fn parse_container_list(contents: &str) -> Option<Vec<ContainerSummary>> {
     let all: Vec<Value> = serde_json::from_str(contents).ok()?;
     let one = |mut container: Value| {
         serde_json::from_value(container.clone()).ok().or_else(|| {
@@ -46,9 +46,9 @@ mod tests {
             serde_json::from_str::<Vec<ContainerSummary>>(listed).is_err(),
             "bollard now parses this: remove this module"
         );
-        let read = read(listed).unwrap();
+        let read = parse_container_list(listed).unwrap();
         let states: Vec<_> = read.iter().map(|container| container.state).collect();
         assert_eq!(states, [Some(State::RUNNING), Some(State::EXITED), None]);
-        assert_eq!(super::read("{}"), None);
+        assert_eq!(super::parse_container_list("{}"), None);
     }
 }

@@ -38,7 +38,7 @@ impl LogFollower {
             // The stream of lines ends when the container stops, and a new one opens at each start.
             loop {
                 starts.notified().await;
-                follow(&container, &node, &events, &mut cursor).await;
+                forward_container_log(&container, &node, &events, &mut cursor).await;
             }
         });
         Self { started, _task: AbortOnDropHandle::new(task) }
@@ -63,7 +63,7 @@ struct LogCursor {
 
 impl LogCursor {
     /// Records a line's timestamp; false if the line was read before.
-    fn is_new(&mut self, stamp: Timestamp) -> bool {
+    fn advance_if_unseen(&mut self, stamp: Timestamp) -> bool {
         match stamp.cmp(&self.stamp) {
             Ordering::Less => return false,
             Ordering::Equal if self.repeated < self.lines => {
@@ -83,7 +83,7 @@ impl LogCursor {
 }
 
 /// Reports the lines of the container's log until it stops.
-async fn follow(container: &Container, node: &NodeName, events: &EventSender, cursor: &mut LogCursor) {
+async fn forward_container_log(container: &Container, node: &NodeName, events: &EventSender, cursor: &mut LogCursor) {
     cursor.repeated = 0;
     let options = LogsOptionsBuilder::new()
         .follow(true)
@@ -100,9 +100,9 @@ async fn follow(container: &Container, node: &NodeName, events: &EventSender, cu
             None => Ok(parts.next().await),
         };
         match part {
-            Ok(Some(Ok(part))) => batch.add(cursor, &String::from_utf8_lossy(part.as_ref())),
-            Ok(_) => return batch.report(node, events).await,
-            Err(_due) => batch.report(node, events).await,
+            Ok(Some(Ok(part))) => batch.add_if_unseen(cursor, &String::from_utf8_lossy(part.as_ref())),
+            Ok(_) => return batch.flush_as_event(node, events).await,
+            Err(_due) => batch.flush_as_event(node, events).await,
         }
     }
 }
@@ -115,29 +115,29 @@ struct LogBatch {
 }
 
 impl LogBatch {
-    async fn report(&mut self, node: &NodeName, events: &EventSender) {
-        let lines = self.take();
+    async fn flush_as_event(&mut self, node: &NodeName, events: &EventSender) {
+        let lines = self.take_lines();
         if !lines.is_empty() {
             events.send(RuntimeEvent::Log(node.clone(), lines)).await;
         }
     }
 
     /// Adds a line, which starts with the engine's timestamp, unless it was read before.
-    fn add(&mut self, cursor: &mut LogCursor, stamped: &str) {
-        let (stamp, line) = stamped.split_once(' ').unwrap_or((stamped.trim_end(), ""));
+    fn add_if_unseen(&mut self, cursor: &mut LogCursor, timestamped_line: &str) {
+        let (stamp, line) = timestamped_line.split_once(' ').unwrap_or((timestamped_line.trim_end(), ""));
         // A line without a timestamp counts as new.
-        if stamp.parse().is_ok_and(|stamp| !cursor.is_new(stamp)) {
+        if stamp.parse().is_ok_and(|stamp| !cursor.advance_if_unseen(stamp)) {
             return;
         }
         self.due.get_or_insert_with(|| Instant::now() + BATCH_TIME);
         if self.lines.len() < BATCH_LINES {
-            self.lines.push(log_line::read(line));
+            self.lines.push(log_line::parse_log_line(line));
         } else {
             self.omitted += 1;
         }
     }
 
-    fn take(&mut self) -> Vec<LogLine> {
+    fn take_lines(&mut self) -> Vec<LogLine> {
         let batch = std::mem::take(self);
         let mut lines = batch.lines;
         if batch.omitted > 0 {
@@ -155,27 +155,27 @@ mod tests {
     #[test]
     fn lines_are_deduplicated_and_floods_are_counted() {
         let (mut batch, mut cursor) = (LogBatch::default(), LogCursor::default());
-        batch.add(&mut cursor, "2026-11-23T14:00:00.000000005Z LOG:  old\n");
-        batch.take();
+        batch.add_if_unseen(&mut cursor, "2026-11-23T14:00:00.000000005Z LOG:  old\n");
+        batch.take_lines();
         cursor.repeated = 0;
-        batch.add(&mut cursor, "2026-11-23T14:00:00.000000005Z LOG:  old\n");
-        assert!(batch.take().is_empty());
+        batch.add_if_unseen(&mut cursor, "2026-11-23T14:00:00.000000005Z LOG:  old\n");
+        assert!(batch.take_lines().is_empty());
         for n in 0..(BATCH_LINES + 3) {
-            batch.add(&mut cursor, &format!("2026-11-23T14:00:01.{n:09}Z x [1] LOG:  {n}\n"));
+            batch.add_if_unseen(&mut cursor, &format!("2026-11-23T14:00:01.{n:09}Z x [1] LOG:  {n}\n"));
         }
-        let lines = batch.take();
+        let lines = batch.take_lines();
         assert_eq!((lines[0].severity.as_str(), lines[0].text.as_str()), ("LOG", "0"));
         assert_eq!(lines.len(), BATCH_LINES + 1);
         assert!(lines[BATCH_LINES].text.contains("3 more lines"));
-        assert!(batch.take().is_empty());
+        assert!(batch.take_lines().is_empty());
     }
 
     #[test]
     fn lines_with_the_same_stamp_all_count() {
         let (mut batch, mut cursor) = (LogBatch::default(), LogCursor::default());
-        let texts = |batch: &mut LogBatch| batch.take().into_iter().map(|line| line.text).collect::<Vec<_>>();
+        let texts = |batch: &mut LogBatch| batch.take_lines().into_iter().map(|line| line.text).collect::<Vec<_>>();
         let add = |batch: &mut LogBatch, cursor: &mut LogCursor, second: u32, text: &str| {
-            batch.add(cursor, &format!("2026-11-23T14:00:0{second}Z LOG:  {text}\n"));
+            batch.add_if_unseen(cursor, &format!("2026-11-23T14:00:0{second}Z LOG:  {text}\n"));
         };
         for text in ["a", "b", "b"] {
             add(&mut batch, &mut cursor, 1, text);

@@ -13,7 +13,7 @@ use futures_util::future::{BoxFuture, Shared};
 use futures_util::{FutureExt as _, StreamExt as _};
 use tokio_util::task::TaskTracker;
 
-use super::failure::{Cause as _, ErrorContext as _, hinted, is_refusal, plain, unless_missing};
+use super::failure::{Cause as _, ErrorContext as _, error_with_hint, is_refusal, none_if_not_found, runtime_error};
 use super::labels;
 use crate::relay::{ListenAddress, Subnet};
 use crate::runtime::{Owner, Result};
@@ -32,7 +32,7 @@ pub(super) struct LabNetwork {
 
 impl LabNetwork {
     /// A listen address at the network's gateway, for its containers and this host, and the gateway's address as text.
-    pub(super) fn listen_address(&self) -> Option<(ListenAddress, String)> {
+    pub(super) fn gateway_listen_address(&self) -> Option<(ListenAddress, String)> {
         let (gateway, subnet) = self.gateway?;
         Some((ListenAddress::for_subnet(SocketAddr::new(gateway, 0), subnet), gateway.to_string()))
     }
@@ -41,34 +41,38 @@ impl LabNetwork {
 /// The network while it is being created. That takes an engine an eighth of a second, and only the start of a container has to wait for it.
 pub(super) type PendingNetwork = Shared<BoxFuture<'static, Result<LabNetwork>>>;
 
-pub(super) fn name(owner: &Owner) -> String {
+pub(super) fn lab_network_name(owner: &Owner) -> String {
     format!("replab-{}", owner.lab)
 }
 
 /// Gives a container this host name in the lab's network.
-pub(super) fn with_alias(owner: &Owner, alias: &str) -> NetworkingConfig {
+pub(super) fn config_with_host_alias(owner: &Owner, alias: &str) -> NetworkingConfig {
     let endpoint = EndpointSettings { aliases: Some(vec![alias.to_owned()]), ..EndpointSettings::default() };
-    NetworkingConfig { endpoints_config: Some(HashMap::from([(name(owner), endpoint)])) }
+    NetworkingConfig { endpoints_config: Some(HashMap::from([(lab_network_name(owner), endpoint)])) }
 }
 
 /// Finds or creates the lab's network in the background, tracked by `tasks`.
-pub(super) fn spawn_ensure(docker: &Docker, owner: &Owner, tasks: &TaskTracker) -> PendingNetwork {
-    let task = tasks.spawn(ensure(docker.clone(), owner.clone()));
+pub(super) fn spawn_find_or_create(docker: &Docker, owner: &Owner, tasks: &TaskTracker) -> PendingNetwork {
+    let task = tasks.spawn(find_or_create_network(docker.clone(), owner.clone()));
     async { task.await.failed("create the lab's network")? }.boxed().shared()
 }
 
-async fn ensure(docker: Docker, owner: Owner) -> Result<LabNetwork> {
-    let what = format!("create network {}", name(&owner));
-    let id = match list(&docker, &labels::with_lab(&owner.lab)).await?.into_iter().find_map(|network| network.id) {
+async fn find_or_create_network(docker: Docker, owner: Owner) -> Result<LabNetwork> {
+    let what = format!("create network {}", lab_network_name(&owner));
+    let id = match list(&docker, &labels::lab_label_selector(&owner.lab))
+        .await?
+        .into_iter()
+        .find_map(|network| network.id)
+    {
         Some(id) => id,
-        None => create(&docker, &owner, &what).await?,
+        None => create_lab_network(&docker, &owner, &what).await?,
     };
     let found = docker.inspect_network(&id, None).await.failed(&what)?;
-    Ok(LabNetwork { id, gateway: gateway(&found), shared: is_on_this_host(&found) })
+    Ok(LabNetwork { id, gateway: gateway_and_subnet(&found), shared: is_on_this_host(&found) })
 }
 
 /// Whether the engine's default network is on this host: then its other networks are too.
-pub(super) async fn is_local(docker: &Docker) -> bool {
+pub(super) async fn is_default_network_local(docker: &Docker) -> bool {
     docker.inspect_network("bridge", None).await.is_ok_and(|found| is_on_this_host(&found))
 }
 
@@ -78,12 +82,12 @@ fn is_on_this_host(found: &NetworkInspect) -> bool {
     let default_name = || found.id.as_ref().and_then(|id| id.get(..12)).map(|id| format!("br-{id}"));
     let interfaces = std::fs::read_to_string("/proc/thread-self/net/dev").unwrap_or_default();
     named.or_else(default_name).is_some_and(|bridge| has_interface(&interfaces, &bridge))
-        && gateway(found).is_some_and(|(gateway, _)| is_own_address(gateway))
+        && gateway_and_subnet(found).is_some_and(|(gateway, _)| is_own_address(gateway))
 }
 
 /// Parses /proc/net/dev: after two header lines, each line starts with a name and a colon.
-fn has_interface(interfaces: &str, name: &str) -> bool {
-    interfaces.lines().filter_map(|line| line.split(':').next()).any(|one| one.trim() == name)
+fn has_interface(proc_net_dev: &str, name: &str) -> bool {
+    proc_net_dev.lines().filter_map(|line| line.split(':').next()).any(|one| one.trim() == name)
 }
 
 /// Whether this host has the address: only then can a program listen on it.
@@ -92,7 +96,7 @@ pub(super) fn is_own_address(address: IpAddr) -> bool {
 }
 
 /// None also if the subnet is unknown, because its containers couldn't be distinguished from other peers.
-fn gateway(found: &NetworkInspect) -> Option<(IpAddr, Subnet)> {
+fn gateway_and_subnet(found: &NetworkInspect) -> Option<(IpAddr, Subnet)> {
     let configs = found.ipam.as_ref()?.config.as_ref()?;
     configs.iter().find_map(|config| {
         let gateway = config.gateway.as_ref()?.split('/').next()?.parse().ok()?;
@@ -100,31 +104,35 @@ fn gateway(found: &NetworkInspect) -> Option<(IpAddr, Subnet)> {
     })
 }
 
-async fn create(docker: &Docker, owner: &Owner, what: &str) -> Result<String> {
-    let refused = match docker.create_network(request(owner, None)).await {
-        Err(err) if is_refusal(&err) => err.of(what),
-        created => return Ok(created.failed(what)?.id),
+async fn create_lab_network(docker: &Docker, owner: &Owner, operation: &str) -> Result<String> {
+    let refused = match docker.create_network(network_create_request(owner, None)).await {
+        Err(err) if is_refusal(&err) => err.to_runtime_error(operation),
+        created => return Ok(created.failed(operation)?.id),
     };
     // Most likely the engine has no subnet left, or its subnet overlaps with another. Each engine words that differently, so try other subnets.
     for _ in 0..SUBNET_TRIES {
         let subnet = format!("10.{}.{}.0/24", fastrand::u8(100..=250), fastrand::u8(..));
-        match docker.create_network(request(owner, Some(subnet))).await {
+        match docker.create_network(network_create_request(owner, Some(subnet))).await {
             Err(err) if is_refusal(&err) => {}
-            created => return Ok(created.failed(what)?.id),
+            created => return Ok(created.failed(operation)?.id),
         }
     }
     let why = format!("{}; nor does it take any of {SUBNET_TRIES} other subnets", refused.why);
-    Err(hinted(what, why, refused.hint.as_deref().unwrap_or("remove networks that nothing uses: docker network prune")))
+    Err(error_with_hint(
+        operation,
+        why,
+        refused.hint.as_deref().unwrap_or("remove networks that nothing uses: docker network prune"),
+    ))
 }
 
-fn request(owner: &Owner, subnet: Option<String>) -> NetworkCreateRequest {
+fn network_create_request(owner: &Owner, subnet: Option<String>) -> NetworkCreateRequest {
     let config = |subnet| IpamConfig { subnet: Some(subnet), ..IpamConfig::default() };
     NetworkCreateRequest {
-        name: name(owner),
+        name: lab_network_name(owner),
         driver: Some("bridge".to_owned()),
         internal: Some(false),
         attachable: Some(false),
-        labels: Some(labels::of_lab(owner)),
+        labels: Some(labels::lab_labels(owner)),
         ipam: subnet.map(|subnet| Ipam { config: Some(vec![config(subnet)]), ..Ipam::default() }),
         ..NetworkCreateRequest::default()
     }
@@ -132,12 +140,12 @@ fn request(owner: &Owner, subnet: Option<String>) -> NetworkCreateRequest {
 
 /// The networks with this label.
 pub(super) async fn list(docker: &Docker, label: &str) -> Result<Vec<Network>> {
-    let options = ListNetworksOptionsBuilder::new().filters(&labels::filter(label)).build();
+    let options = ListNetworksOptionsBuilder::new().filters(&labels::label_filter(label)).build();
     docker.list_networks(Some(options)).await.failed("list networks")
 }
 
 /// Waits until the engine reports that the container has joined the network, or until its events end.
-pub(super) async fn joined(docker: &Docker, network: &str, container: &str) {
+pub(super) async fn wait_until_container_joins(docker: &Docker, network: &str, container: &str) {
     let filters = HashMap::from([("type", vec!["network"]), ("event", vec!["connect"]), ("network", vec![network])]);
     let mut events = pin!(docker.events(Some(EventsOptionsBuilder::new().filters(&filters).build())));
     while let Some(Ok(event)) = events.next().await {
@@ -148,13 +156,13 @@ pub(super) async fn joined(docker: &Docker, network: &str, container: &str) {
     }
 }
 
-pub(super) async fn remove(docker: &Docker, id: &str, ours: impl Fn(&labels::Labels) -> bool) -> Result<()> {
+pub(super) async fn remove(docker: &Docker, id: &str, labels_match: impl Fn(&labels::Labels) -> bool) -> Result<()> {
     let what = format!("remove network {id}");
-    let Some(found) = unless_missing(docker.inspect_network(id, None).await, &what)? else { return Ok(()) };
-    if !ours(&found.labels.unwrap_or_default()) {
-        return Err(plain(what, "it doesn't carry replab's label"));
+    let Some(found) = none_if_not_found(docker.inspect_network(id, None).await, &what)? else { return Ok(()) };
+    if !labels_match(&found.labels.unwrap_or_default()) {
+        return Err(runtime_error(what, "it doesn't carry replab's label"));
     }
-    unless_missing(docker.remove_network(id).await, &what).map(drop)
+    none_if_not_found(docker.remove_network(id).await, &what).map(drop)
 }
 
 #[cfg(test)]
@@ -166,15 +174,16 @@ mod tests {
     #[tokio::test]
     async fn retries_with_explicit_subnet_when_pool_is_exhausted() {
         let refusal = |status| ("POST", "/networks/create", status, br#"{"message":"nie ma wolnych"}"#.to_vec());
-        let owner = owner::current("0011aabb".to_owned());
+        let owner = owner::this_process_as_owner("0011aabb".to_owned());
         for status in [400, 403, 409, 500] {
             let created = ("POST", "/networks/create", 201, br#"{"Id":"n1","Warning":""}"#.to_vec());
             let engine = ScriptedEngine::new(vec![refusal(status), created]);
-            assert_eq!(create(&engine.docker, &owner, "make n").await.unwrap(), "n1");
-            let subnets: Vec<bool> = engine.requests().iter().map(|body| body.contains("Subnet")).collect();
+            assert_eq!(create_lab_network(&engine.docker, &owner, "make n").await.unwrap(), "n1");
+            let subnets: Vec<bool> = engine.received_requests().iter().map(|body| body.contains("Subnet")).collect();
             assert_eq!(subnets, [false, true], "{status}");
         }
-        let why = create(&ScriptedEngine::new(vec![refusal(500)]).docker, &owner, "make n").await.unwrap_err();
+        let why =
+            create_lab_network(&ScriptedEngine::new(vec![refusal(500)]).docker, &owner, "make n").await.unwrap_err();
         assert!(why.why.contains("nie ma wolnych") && why.hint.is_some(), "{why}");
     }
 
@@ -193,7 +202,7 @@ mod tests {
         let ipam = Some(Ipam { config: Some(vec![config]), ..Ipam::default() });
         let id = Some("0011aabbccddeeff".to_owned());
         let other = NetworkInspect { id: id.clone(), ipam: ipam.clone(), ..NetworkInspect::default() };
-        assert!(is_own_address(gateway(&other).expect("a gateway").0) && !is_on_this_host(&other));
+        assert!(is_own_address(gateway_and_subnet(&other).expect("a gateway").0) && !is_on_this_host(&other));
         let options = Some(HashMap::from([("com.docker.network.bridge.name".to_owned(), "lo".to_owned())]));
         let here = NetworkInspect { id, ipam, options, ..NetworkInspect::default() };
         assert_eq!(is_on_this_host(&here), cfg!(target_os = "linux"));

@@ -12,7 +12,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
 use super::archive::{self, DATA, ENTRYPOINT};
-use super::container::{Container, create_tracked};
+use super::container::{Container, spawn_create_container};
 use super::failure::{self, ErrorContext as _};
 use super::table::ContainerNode;
 use super::tunnel::TunnelListener;
@@ -33,17 +33,20 @@ impl DockerRuntime {
         prepared: &Prepared,
         name: &NodeName,
         origin: DataOrigin,
-        what: &str,
+        operation: &str,
     ) -> Result<ContainerNode> {
-        let tunnel =
-            self.helper_for_all().map(|helper| TunnelListener::new(helper).map(Arc::new)).transpose().failed(what)?;
+        let tunnel = self
+            .sidecar_for_all_connections()
+            .map(|helper| TunnelListener::new(helper).map(Arc::new))
+            .transpose()
+            .failed(operation)?;
         let port = tunnel.as_ref().map_or_else(|| self.nodes.claim_port(), |tunnel| Ok(tunnel.port()))?;
         let image = match origin {
             DataOrigin::Template(number) => prepared.images.get(number).unwrap_or(&prepared.template.id),
             DataOrigin::Empty => &self.image.id,
         };
-        let body = self.node_body(name, image, tunnel.is_none().then_some(port));
-        let created = self.create_container(prepared, name, body, what).await;
+        let body = self.node_container_body(name, image, tunnel.is_none().then_some(port));
+        let created = self.create_container(prepared, name, body, operation).await;
         created.map(|id| ContainerNode { id, port, tunnel, origin }).inspect_err(|_| self.nodes.release_port(port))
     }
 
@@ -53,60 +56,71 @@ impl DockerRuntime {
         prepared: &Prepared,
         node: &NodeName,
         body: ContainerCreateBody,
-        what: &str,
+        operation: &str,
     ) -> Result<String> {
         let (docker, name) = (&self.engine.docker, format!("replab-{}-{node}", self.owner.lab));
-        let request = || create_tracked(docker, &self.tasks, &name, body.clone());
+        let request = || spawn_create_container(docker, &self.tasks, &name, body.clone());
         let is_own = |labels: &labels::Labels| {
-            labels::non_empty(labels, labels::LAB) == Some(self.owner.lab.as_str())
-                && labels::non_empty(labels, labels::NODE) == Some(node.as_str())
+            labels::non_empty_value(labels, labels::LAB) == Some(self.owner.lab.as_str())
+                && labels::non_empty_value(labels, labels::NODE) == Some(node.as_str())
         };
         let early = prepared.network.peek().is_none();
-        match request().await.failed(what)? {
+        match request().await.failed(operation)? {
             Err(err)
-                if failure::status(&err) == Some(409)
-                    && Container::new(docker, &name, what).remove_if(is_own).await? => {}
+                if failure::http_status(&err) == Some(409)
+                    && Container::new(docker, &name, operation).remove_if_labels_match(is_own).await? => {}
             // Some engines look for the network already when a container is created.
             Err(err) if early && failure::is_refusal(&err) => drop(prepared.network.clone().await?),
-            created => return created.failed(what),
+            created => return created.failed(operation),
         }
-        request().await.failed(what)?.failed(what)
+        request().await.failed(operation)?.failed(operation)
     }
 
-    fn node_body(&self, node: &NodeName, image: &str, published: Option<u16>) -> ContainerCreateBody {
-        let port = published.map(|port| port.to_string());
+    fn node_container_body(&self, node: &NodeName, image: &str, host_port: Option<u16>) -> ContainerCreateBody {
+        let port = host_port.map(|port| port.to_string());
         ContainerCreateBody {
             hostname: Some(node.to_string()),
             env: Some(vec![format!("PGDATA={DATA}")]),
-            labels: Some(labels::of_node(&self.owner, node)),
+            labels: Some(labels::node_labels(&self.owner, node)),
             // For the first files: see `start_with_script`.
             attach_stdin: Some(true),
             open_stdin: Some(true),
             stdin_once: Some(true),
             stop_signal: Some("SIGINT".to_owned()),
-            networking_config: Some(network::with_alias(&self.owner, node.as_str())),
-            ..confine::online(image, &self.image.volumes, &ENTRYPOINT, network::name(&self.owner), port)
+            networking_config: Some(network::config_with_host_alias(&self.owner, node.as_str())),
+            ..confine::networked_container_body(
+                image,
+                &self.image.volumes,
+                &ENTRYPOINT,
+                network::lab_network_name(&self.owner),
+                port,
+            )
         }
     }
 
     /// Starts a copy of the template for the first time, on another port if its own was taken meanwhile.
-    pub(super) async fn first_start(&self, name: &NodeName, files: &[NodeFile], what: &str) -> Result<()> {
-        let prepared = self.prepared(what)?;
+    pub(super) async fn start_for_first_time(
+        &self,
+        name: &NodeName,
+        files: &[NodeFile],
+        operation: &str,
+    ) -> Result<()> {
+        let prepared = self.require_prepared(operation)?;
         let network = prepared.network.clone().await?.id;
-        let script = archive::script(files)?;
+        let script = archive::file_writing_script(files)?;
         let mut left = PORT_TRIES;
         loop {
-            let (node, container) = self.node(name, what)?;
+            let (node, container) = self.node_and_container(name, operation)?;
             let Err(refused) = self.start_with_script(&container, &script, &network).await else { return Ok(()) };
             left -= 1;
             // Engines word this differently, so try whether the port is free. If the container runs, the port is in use by the container itself.
             let down = matches!(container.is_running().await, Ok(false));
-            if left == 0 || !down || node.published().is_none_or(is_free) {
+            if left == 0 || !down || node.published_host_port().is_none_or(is_free) {
                 return Err(refused);
             }
             // The node stays in the table meanwhile, because other tasks look it up.
             container.remove().await?;
-            let other = self.create_node(&prepared, name, node.origin, what).await?;
+            let other = self.create_node(&prepared, name, node.origin, operation).await?;
             self.nodes.remove(name);
             self.nodes.insert(name, other, None);
         }
@@ -118,16 +132,16 @@ impl DockerRuntime {
     /// the network, one container after the other. So the first container gets ahead: the others wait until it has
     /// joined the network. It loses that lead if it must be recreated on another port.
     async fn start_with_script(&self, container: &Container, script: &str, network: &str) -> Result<()> {
-        let Container { docker, id, what } = container;
+        let Container { docker, id, what: operation } = container;
         let options = AttachContainerOptionsBuilder::new().stdin(true).stream(true).build();
         let mut any_started = self.any_started.lock().await;
         let AttachContainerResults { mut input, output } =
-            docker.attach_container(id, Some(options)).await.failed(what)?;
+            docker.attach_container(id, Some(options)).await.failed(operation)?;
         let first = !std::mem::replace(&mut *any_started, true);
         let ahead = async move {
             if first {
                 // If the event comes late, the others just wait a moment longer.
-                drop(timeout(HEAD_START, network::joined(docker, network, id)).await);
+                drop(timeout(HEAD_START, network::wait_until_container_joins(docker, network, id)).await);
             }
             drop(any_started);
         };
@@ -150,6 +164,6 @@ impl DockerRuntime {
             let (_open, mut output) = (input, output);
             while output.next().await.is_some() {}
         });
-        started.and(script_sent.map_err(bollard::errors::Error::from).failed(what))
+        started.and(script_sent.map_err(bollard::errors::Error::from).failed(operation))
     }
 }

@@ -13,7 +13,7 @@ use futures_util::TryStreamExt as _;
 use sha2::{Digest as _, Sha256};
 
 use super::connection::Engine;
-use super::failure::{ErrorContext as _, hinted, plain, unless_missing};
+use super::failure::{ErrorContext as _, error_with_hint, none_if_not_found, runtime_error};
 use super::{labels, leftovers};
 use crate::runtime::hash::hex;
 use crate::runtime::{Result, RuntimeError, owner};
@@ -40,35 +40,38 @@ struct ImageContents {
 }
 
 /// Finds or builds the image of this program, or of the `named` one, and removes older ones.
-pub(super) async fn ensure(engine: &Engine, named: Option<&Path>) -> Result<RelayProgram> {
+pub(super) async fn find_or_build_relay_image(
+    engine: &Engine,
+    program_override: Option<&Path>,
+) -> Result<RelayProgram> {
     let arch = engine.docker.version().await.failed(OPERATION)?.arch.unwrap_or_default();
-    let parts = parts(&arch, named)?;
-    let (machine, entrypoint) = (owner::machine(), parts.entrypoint.clone());
-    let name = format!("{machine}-{}", hash(&parts).failed(OPERATION)?);
+    let parts = relay_image_contents(&arch, program_override)?;
+    let (machine, entrypoint) = (owner::hashed_machine_id(), parts.entrypoint.clone());
+    let name = format!("{machine}-{}", hash_file_metadata(&parts).failed(OPERATION)?);
     let tagged = format!("{REPOSITORY}:{name}");
-    let id_of = |found: ImageInspect| found.id.ok_or_else(|| plain(OPERATION, "the engine returned no id"));
-    if let Some(found) = unless_missing(engine.docker.inspect_image(&tagged).await, OPERATION)? {
+    let id_of = |found: ImageInspect| found.id.ok_or_else(|| runtime_error(OPERATION, "the engine returned no id"));
+    if let Some(found) = none_if_not_found(engine.docker.inspect_image(&tagged).await, OPERATION)? {
         return Ok(RelayProgram { image: id_of(found)?, entrypoint });
     }
-    let packed = tokio::task::spawn_blocking(move || pack(&parts)).await.failed(OPERATION)?.failed(OPERATION)?;
+    let packed = tokio::task::spawn_blocking(move || pack_as_tar(&parts)).await.failed(OPERATION)?.failed(OPERATION)?;
     let options = CreateImageOptionsBuilder::new()
         .from_src("-")
         .repo(REPOSITORY)
         .tag(&name)
         .changes(vec![format!("LABEL {}=\"{name}\"", labels::TEMPLATE)])
         .build();
-    let docker = engine.with_timeout(UPLOAD_TIMEOUT);
+    let docker = engine.client_with_timeout(UPLOAD_TIMEOUT);
     let imported = docker.create_image(Some(options), Some(bollard::body_full(Bytes::from(packed))), None);
     imported.try_collect::<Vec<_>>().await.failed(OPERATION)?;
     let image = id_of(engine.docker.inspect_image(&tagged).await.failed(OPERATION)?)?;
     // Images of other machines that share the engine must stay.
-    remove_older(engine, &format!("{REPOSITORY}:{machine}-"), &image).await;
+    remove_older_images(engine, &format!("{REPOSITORY}:{machine}-"), &image).await;
     Ok(RelayProgram { image, entrypoint })
 }
 
-async fn remove_older(engine: &Engine, ours: &str, image: &str) {
-    let all = leftovers::templates(engine).await.unwrap_or_default();
-    for old in all.into_iter().filter(|old| old.name.starts_with(ours) && old.id != image) {
+async fn remove_older_images(engine: &Engine, name_prefix: &str, current_image_id: &str) {
+    let all = leftovers::list_cached_images(engine).await.unwrap_or_default();
+    for old in all.into_iter().filter(|old| old.name.starts_with(name_prefix) && old.id != current_image_id) {
         let options = RemoveImageOptionsBuilder::new().force(false).build();
         // An image in use stays until the next one is built.
         if let Err(error) = engine.docker.remove_image(&old.id, Some(options), None).await {
@@ -78,7 +81,7 @@ async fn remove_older(engine: &Engine, ours: &str, image: &str) {
 }
 
 /// The program that the variable names, else this one if it fits the engine's machine, else one next to it.
-fn parts(arch: &str, named: Option<&Path>) -> Result<ImageContents> {
+fn relay_image_contents(arch: &str, program_override: Option<&Path>) -> Result<ImageContents> {
     let arch = ARCHITECTURES.iter().find(|(theirs, _)| *theirs == arch).map_or(arch, |(_, ours)| ours);
     // Other programs are next to the file itself, not next to a link to it.
     let own = env::current_exe().and_then(fs::canonicalize).failed(OPERATION)?;
@@ -92,34 +95,36 @@ fn parts(arch: &str, named: Option<&Path>) -> Result<ImageContents> {
     match env::var_os(RELAY_VAR).filter(|file| !file.is_empty()).map(PathBuf::from) {
         Some(named) => Ok(alone(named)),
         None if cfg!(target_os = "linux") && arch == env::consts::ARCH => {
-            running_program_contents(named.unwrap_or(Path::new("/proc/self/exe")))
-                .map_err(|err| plain(OPERATION, format!("this program can't be read: {err}")))
+            running_program_contents(program_override.unwrap_or(Path::new("/proc/self/exe")))
+                .map_err(|err| runtime_error(OPERATION, format!("this program can't be read: {err}")))
         }
-        None => candidates.into_iter().find(|file| file.exists()).map(alone).ok_or_else(|| no_matching_binary(arch)),
+        None => {
+            candidates.into_iter().find(|file| file.exists()).map(alone).ok_or_else(|| no_matching_binary_error(arch))
+        }
     }
 }
 
-fn no_matching_binary(arch: &str) -> RuntimeError {
+fn no_matching_binary_error(arch: &str) -> RuntimeError {
     let ours = format!("this replab is for {} on {}", env::consts::OS, env::consts::ARCH);
     let why = format!("a container must carry the links, and it needs a replab for Linux on {arch}; {ours}");
     let hint = format!(
         "set {RELAY_VAR}=FILE to a static replab for Linux on {arch} (docs/platforms.md says how to build one)"
     );
-    hinted(OPERATION, why, hint)
+    error_with_hint(OPERATION, why, hint)
 }
 
 /// The `named` program, which is built like this one, and the libraries that this one has mapped. The entrypoint calls
 /// the loader itself, so that the program finds its libraries wherever they were on this machine.
-fn running_program_contents(named: &Path) -> std::io::Result<ImageContents> {
+fn running_program_contents(program_path: &Path) -> std::io::Result<ImageContents> {
     let maps = fs::read_to_string("/proc/self/maps")?;
     let program = fs::read_link("/proc/self/exe")?;
-    let mut mapped: Vec<&str> = maps.lines().filter_map(mapped_code_path).collect();
+    let mut mapped: Vec<&str> = maps.lines().filter_map(executable_path_in_maps_line).collect();
     mapped.sort_unstable();
     mapped.dedup();
-    let mut files = vec![("replab".to_owned(), named.to_owned())];
+    let mut files = vec![("replab".to_owned(), program_path.to_owned())];
     let mut entrypoint = vec!["/replab".to_owned()];
     for library in mapped.into_iter().map(Path::new).filter(|path| *path != program) {
-        for name in names_of(library)? {
+        for name in library_file_and_link_names(library)? {
             if name.starts_with("ld-") || name.starts_with("ld64") || name.starts_with("ld.") {
                 entrypoint = [&format!("/lib/{name}"), "--library-path", "/lib", "/replab"].map(str::to_owned).to_vec();
             }
@@ -130,14 +135,14 @@ fn running_program_contents(named: &Path) -> std::io::Result<ImageContents> {
 }
 
 /// The file from which a line of /proc/self/maps has mapped code (proc(5)).
-fn mapped_code_path(line: &str) -> Option<&str> {
+fn executable_path_in_maps_line(line: &str) -> Option<&str> {
     let mut words = line.splitn(6, ' ');
     let code = words.nth(1)?.contains('x');
     words.nth(3).map(str::trim).filter(|path| code && path.starts_with('/') && !path.ends_with(" (deleted)"))
 }
 
 /// The library's own name and those of links next to it: a program may load it by any of them.
-fn names_of(library: &Path) -> std::io::Result<Vec<String>> {
+fn library_file_and_link_names(library: &Path) -> std::io::Result<Vec<String>> {
     let Some(dir) = library.parent() else { return Ok(Vec::new()) };
     let name = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned());
     let links = fs::read_dir(dir)?.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_symlink()));
@@ -146,7 +151,7 @@ fn names_of(library: &Path) -> std::io::Result<Vec<String>> {
 }
 
 /// A hash of the files' paths, inodes, sizes and times.
-fn hash(parts: &ImageContents) -> std::io::Result<String> {
+fn hash_file_metadata(parts: &ImageContents) -> std::io::Result<String> {
     let mut sum = Sha256::new();
     for (path, file) in &parts.files {
         let meta = fs::metadata(file)?;
@@ -155,7 +160,7 @@ fn hash(parts: &ImageContents) -> std::io::Result<String> {
     Ok(hex(&sum.finalize()[..12]))
 }
 
-fn pack(parts: &ImageContents) -> std::io::Result<Vec<u8>> {
+fn pack_as_tar(parts: &ImageContents) -> std::io::Result<Vec<u8>> {
     let mut tar = tar::Builder::new(Vec::new());
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     for (path, file) in &parts.files {
@@ -177,7 +182,7 @@ mod tests {
     #[test]
     fn only_mapped_code_is_taken() {
         let code = "7f0a-7f0b r-xp 00026000 fe:01 1234                       /usr/lib/libc.so.6";
-        assert_eq!(mapped_code_path(code), Some("/usr/lib/libc.so.6"));
+        assert_eq!(executable_path_in_maps_line(code), Some("/usr/lib/libc.so.6"));
         for no in [
             "7f0a-7f0b r--p 00026000 fe:01 1234                       /usr/lib/libc.so.6",
             "7ffd-7ffe r-xp 00000000 00:00 0                          [vdso]",
@@ -185,15 +190,15 @@ mod tests {
             "7f0a-7f0b r-xp 00026000 fe:01 1234                       /usr/lib/gone.so (deleted)",
             "",
         ] {
-            assert_eq!(mapped_code_path(no), None, "{no}");
+            assert_eq!(executable_path_in_maps_line(no), None, "{no}");
         }
     }
 
     #[test]
     fn other_architecture_error_names_required_binary() {
         let here = ARCHITECTURES.iter().find(|(_, ours)| *ours == env::consts::ARCH).expect("a known one").0;
-        assert!(parts(here, None).is_ok());
-        let err = parts("riscv64", None).err().expect("nothing fits");
+        assert!(relay_image_contents(here, None).is_ok());
+        let err = relay_image_contents("riscv64", None).err().expect("nothing fits");
         assert!(err.why.contains("Linux on riscv64") && err.hint.is_some_and(|hint| hint.contains(RELAY_VAR)));
     }
 
@@ -204,6 +209,6 @@ mod tests {
         assert!(parts.files.iter().all(|(_, file)| file.exists()));
         let libraries = parts.files.len() - 1;
         assert_eq!(libraries > 0, parts.entrypoint.len() > 1, "{:?}", parts.entrypoint);
-        assert_eq!(hash(&parts).expect("named"), hash(&parts).expect("named"));
+        assert_eq!(hash_file_metadata(&parts).expect("named"), hash_file_metadata(&parts).expect("named"));
     }
 }

@@ -10,9 +10,9 @@ use futures_util::{Stream, StreamExt};
 use tokio::time::timeout;
 
 use super::connection::Engine;
-use super::failure::{self, hinted};
+use super::failure::{self, error_with_hint};
 use super::image::{Image, ImageChoice, find_image};
-use super::text::safe_text;
+use super::text::escape_control_chars;
 use crate::runtime::{ProgressSender, Result};
 
 /// How long the engine may be silent. Before its first line it gets a token, the tag and the manifest; after a broken layer it waits for up to 20 s.
@@ -22,21 +22,23 @@ const UNPACK_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Pulls the image and then looks for it even after an error: some engines end successful pulls with one.
 pub async fn pull(engine: &Engine, choice: &ImageChoice, progress: &ProgressSender) -> Result<Image> {
-    let name = choice.pulled_name();
-    let (repo, tag) = split_tag(&name);
+    let name = choice.registry_image_name();
+    let (repo, tag) = split_repository_and_tag(&name);
     let options = CreateImageOptionsBuilder::new().from_image(repo).tag(tag).build();
     let messages = engine.docker.create_image(Some(options), None, None);
     // The pull continues even if the progress receiver is gone.
-    let ended = follow(messages, |line| drop(progress.send(format!("pulling {name}: {line}")))).await;
+    let ended = forward_pull_progress(messages, |line| drop(progress.send(format!("pulling {name}: {line}")))).await;
     match (find_image(engine, choice).await?, ended) {
         (Some(image), _) => Ok(image),
-        (None, Err(why)) => Err(hinted(format!("pull {name}"), &why, next_step(&name, &why))),
-        (None, Ok(())) => Err(hinted(format!("pull {name}"), "it was pulled, but isn't here", next_step(&name, ""))),
+        (None, Err(why)) => Err(error_with_hint(format!("pull {name}"), &why, pull_failure_hint(&name, &why))),
+        (None, Ok(())) => {
+            Err(error_with_hint(format!("pull {name}"), "it was pulled, but isn't here", pull_failure_hint(&name, "")))
+        }
     }
 }
 
 /// Reads the engine's messages to the end and forwards progress lines. An error is the reason for a failed pull.
-async fn follow(
+async fn forward_pull_progress(
     messages: impl Stream<Item = std::result::Result<CreateImageInfo, Error>>,
     mut report: impl FnMut(&str),
 ) -> std::result::Result<(), String> {
@@ -47,27 +49,27 @@ async fn follow(
         match timeout(idle_timeout, messages.next()).await {
             Err(_) => return Err(format!("the engine sent no progress for {} s", idle_timeout.as_secs())),
             Ok(None) => return Ok(()),
-            Ok(Some(Err(err))) => return Err(failure::reason(&err)),
-            Ok(Some(Ok(info))) => layers.record(info).iter().for_each(|line| report(line)),
+            Ok(Some(Err(err))) => return Err(failure::engine_error_message(&err)),
+            Ok(Some(Ok(info))) => layers.update_progress_line(info).iter().for_each(|line| report(line)),
         }
     }
 }
 
 /// The next step for the user. `docker pull` uses the user's log-in, which this program doesn't know.
-fn next_step(name: &str, why: &str) -> String {
+fn pull_failure_hint(image_name: &str, why: &str) -> String {
     let why = why.to_lowercase();
     let is_refused = ["toomanyrequests", "rate limit", "unauthorized", "denied"].iter().any(|word| why.contains(word));
     if is_refused {
         let check = if why.contains("does not exist") { "check the name; if it is right: " } else { "" };
-        format!("{check}`docker login`, then `docker pull {name}`: that uses your log-in")
+        format!("{check}`docker login`, then `docker pull {image_name}`: that uses your log-in")
     } else {
         format!(
-            "`docker pull {name}` where a registry can be reached, or name an image that is here (replab image list)"
+            "`docker pull {image_name}` where a registry can be reached, or name an image that is here (replab image list)"
         )
     }
 }
 
-fn split_tag(name: &str) -> (&str, &str) {
+fn split_repository_and_tag(name: &str) -> (&str, &str) {
     if name.contains('@') {
         return (name, "");
     }
@@ -90,7 +92,7 @@ struct Layers(HashMap<String, Layer>);
 
 impl Layers {
     /// Records the message, and returns a progress line if it is new.
-    fn record(&mut self, info: CreateImageInfo) -> Option<String> {
+    fn update_progress_line(&mut self, info: CreateImageInfo) -> Option<String> {
         let (id, status) = (info.id.unwrap_or_default(), info.status?);
         let (current, total) = info.progress_detail.map_or((0, 0), |d| (d.current.unwrap_or(0), d.total.unwrap_or(0)));
         let layer = Layer { status: status.clone(), current, total };
@@ -100,7 +102,7 @@ impl Layers {
         let loading = || self.0.values().filter(|layer| layer.status == "Downloading");
         let all: i64 = loading().map(|layer| layer.total).sum();
         Some(match all {
-            0 => safe_text(&status),
+            0 => escape_control_chars(&status),
             _ => format!("{} of {} MB", loading().map(|layer| layer.current).sum::<i64>() / 1_000_000, all / 1_000_000),
         })
     }
@@ -144,7 +146,7 @@ mod tests {
             Ok(info(id, status, 1_000_000))
         });
         let mut reported = Vec::new();
-        let ended = follow(messages, |line| reported.push(line.to_owned())).await;
+        let ended = forward_pull_progress(messages, |line| reported.push(line.to_owned())).await;
         (ended, reported)
     }
 
@@ -174,24 +176,27 @@ mod tests {
             "unauthorized: authentication required",
             "pull access denied for x, repository does not exist or may require 'docker login'",
         ] {
-            assert!(next_step("postgres:18", why).contains("`docker login`, then `docker pull postgres:18`"), "{why}");
+            assert!(
+                pull_failure_hint("postgres:18", why).contains("`docker login`, then `docker pull postgres:18`"),
+                "{why}"
+            );
         }
-        assert!(next_step("postgres:18", "no such host").contains("replab image list"));
+        assert!(pull_failure_hint("postgres:18", "no such host").contains("replab image list"));
     }
 
     #[test]
     fn registry_port_is_not_a_tag() {
-        assert_eq!(split_tag("postgres:18"), ("postgres", "18"));
-        assert_eq!(split_tag("host:5000/pg"), ("host:5000/pg", "latest"));
-        assert_eq!(split_tag("host:5000/pg:17"), ("host:5000/pg", "17"));
-        assert_eq!(split_tag("pg@sha256:ab"), ("pg@sha256:ab", ""));
+        assert_eq!(split_repository_and_tag("postgres:18"), ("postgres", "18"));
+        assert_eq!(split_repository_and_tag("host:5000/pg"), ("host:5000/pg", "latest"));
+        assert_eq!(split_repository_and_tag("host:5000/pg:17"), ("host:5000/pg", "17"));
+        assert_eq!(split_repository_and_tag("pg@sha256:ab"), ("pg@sha256:ab", ""));
     }
 
     #[test]
     fn progress_sums_all_layers() {
         let mut layers = Layers::default();
-        assert_eq!(layers.record(info("a", "Downloading", 2_000_000)).as_deref(), Some("2 of 9 MB"));
-        assert_eq!(layers.record(info("b", "Downloading", 2_000_000)).as_deref(), Some("4 of 18 MB"));
-        assert_eq!(layers.record(info("b", "Downloading", 2_000_000)), None);
+        assert_eq!(layers.update_progress_line(info("a", "Downloading", 2_000_000)).as_deref(), Some("2 of 9 MB"));
+        assert_eq!(layers.update_progress_line(info("b", "Downloading", 2_000_000)).as_deref(), Some("4 of 18 MB"));
+        assert_eq!(layers.update_progress_line(info("b", "Downloading", 2_000_000)), None);
     }
 }

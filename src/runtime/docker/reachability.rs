@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::confine::{self, TCP_PORT};
 use super::container::Container;
-use super::failure::{ErrorContext as _, hinted};
+use super::failure::{ErrorContext as _, error_with_hint};
 use super::network::{self, LabNetwork, is_own_address};
 use super::{DockerRuntime, labels};
 use crate::relay::ListenAddress;
@@ -67,7 +67,7 @@ type ProbeListener = (TcpListener, ListenAddress, String);
 
 impl DockerRuntime {
     /// Tests whether containers and this host reach each other; the result is kept until `prepare` runs again.
-    pub(super) async fn reachability(&self, network: &LabNetwork) -> Result<Reachability> {
+    pub(super) async fn probe_reachability(&self, network: &LabNetwork) -> Result<Reachability> {
         let mut known = self.reachability.lock().await;
         if let Some(known) = &*known {
             return Ok(known.clone());
@@ -86,7 +86,7 @@ impl DockerRuntime {
 
     /// Waits until the probe container is removed: Docker 20.10 loses count of a network's endpoints
     /// if containers join and leave it at the same moment.
-    pub(super) async fn until_probe_is_gone(&self) {
+    pub(super) async fn wait_for_probe_removal(&self) {
         let mut removal = self.probe_removal.lock().await;
         if let Some(task) = &mut *removal {
             // If the removal failed, `replab clean` finds the container.
@@ -98,9 +98,9 @@ impl DockerRuntime {
     /// Opens the listeners and creates a container that connects to each of them.
     async fn create_probe(&self, network: &LabNetwork) -> Result<(Container, Vec<ProbeListener>)> {
         let (mut listeners, mut script) = (Vec::new(), String::new());
-        for (listen_address, name) in network.candidate_routes() {
+        for (listen_address, name) in network.candidate_routes_to_host() {
             // The bridge may appear only with the network's first container, which is this one. If it appears on another host, no connection comes.
-            if let Ok(listener) = listen_address.socket().and_then(|socket| socket.listen(16)) {
+            if let Ok(listener) = listen_address.bound_socket().and_then(|socket| socket.listen(16)) {
                 script +=
                     &format!("{CONNECT_COMMAND} -h {name} -p {} &\n", listener.local_addr().failed(OPERATION)?.port());
                 listeners.push((listener, listen_address, name));
@@ -109,9 +109,10 @@ impl DockerRuntime {
         script += if network.shared { "wait" } else { WATCH };
         // If the network is on this host, so are its ports, and none must be published. No server listens at that port.
         let any_port = (!network.shared).then(String::new);
-        let (image, name) = (&self.image, network::name(&self.owner));
-        let body = confine::online(&image.id, &image.volumes, &["/bin/sh", "-c"], name, any_port);
-        let body = ContainerCreateBody { cmd: Some(vec![script]), labels: Some(labels::of_lab(&self.owner)), ..body };
+        let (image, name) = (&self.image, network::lab_network_name(&self.owner));
+        let body = confine::networked_container_body(&image.id, &image.volumes, &["/bin/sh", "-c"], name, any_port);
+        let body =
+            ContainerCreateBody { cmd: Some(vec![script]), labels: Some(labels::lab_labels(&self.owner)), ..body };
         Ok((Container::create(&self.engine.docker, body, OPERATION).await?, listeners))
     }
 }
@@ -122,14 +123,14 @@ async fn run_probe(probe: &Container, network: &LabNetwork, listeners: Vec<Probe
     let shared = network.shared;
     let mut names: Vec<String> = listeners.iter().map(|(_, _, name)| name.clone()).collect();
     names.dedup();
-    let mut incoming = first_connection(listeners);
+    let mut incoming = accept_first_connection(listeners);
     let elsewhere = network.gateway.map(|(gateway, _)| gateway).filter(|gateway| !is_own_address(*gateway));
     probe.start().await?;
     let mut end = Instant::now() + PROBE_TIMEOUT;
     let here = shared || elsewhere.is_some_and(is_own_address);
     let port = if shared { None } else { published_port(probe).await? };
     let (attempted, answered) = (AtomicBool::new(false), AtomicBool::new(false));
-    let mut stopped = pin!(probe.stopped());
+    let mut stopped = pin!(probe.wait_for_exit_code());
     let mut attempts = pin!(connect_repeatedly(port, &attempted, &answered));
     let mut route = None;
     let code = loop {
@@ -160,7 +161,7 @@ async fn run_probe(probe: &Container, network: &LabNetwork, listeners: Vec<Probe
         Some(EXIT_NOT_REACHED) => !attempted.load(Ordering::Relaxed),
         _ => answered.load(Ordering::Relaxed),
     };
-    let listen_address = route.ok_or_else(|| no_route(here, shared, &names.join(", ")));
+    let listen_address = route.ok_or_else(|| host_unreachable_error(here, shared, &names.join(", ")));
     Ok(Reachability { ports: ports || shared || gateway, listen_address })
 }
 
@@ -171,14 +172,16 @@ async fn published_port(probe: &Container) -> Result<Option<u16>> {
 }
 
 /// Waits for the first container to connect to any of these listeners, and returns its address.
-fn first_connection(listeners: Vec<ProbeListener>) -> BoxFuture<'static, std::io::Result<(ListenAddress, String)>> {
+fn accept_first_connection(
+    listeners: Vec<ProbeListener>,
+) -> BoxFuture<'static, std::io::Result<(ListenAddress, String)>> {
     let accept = |(listener, listen_address, name): ProbeListener| {
         async move {
             loop {
                 let (peer, _) = listener.accept().await?;
                 // A connection from another machine proves nothing.
                 if listen_address.accepts(&peer) {
-                    return Ok((listen_address.at_local_addr(&peer), name));
+                    return Ok((listen_address.with_local_addr_of(&peer), name));
                 }
             }
         }
@@ -205,41 +208,46 @@ impl LabNetwork {
     /// Where containers may reach this host: at the network's gateway, if that is an address of this host, and by the name
     /// that rootless engines and engines on another host give to it. That name leads to this host's loopback or to another
     /// address of it, and such connections come from this host itself: others are refused.
-    fn candidate_routes(&self) -> Vec<(ListenAddress, String)> {
+    fn candidate_routes_to_host(&self) -> Vec<(ListenAddress, String)> {
         let anywhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
         // On other systems than Linux, a firewall may ask the user about a program that listens at all addresses.
-        let listeners =
-            [Some(ListenAddress::at(anywhere)), cfg!(target_os = "linux").then(|| ListenAddress::local_only(anywhere))];
+        let listeners = [
+            Some(ListenAddress::on_loopback(anywhere)),
+            cfg!(target_os = "linux").then(|| ListenAddress::local_only(anywhere)),
+        ];
         let far = listeners
             .into_iter()
             .flatten()
             .filter(|_| !self.shared)
             .map(|listen_address| (listen_address, HOST.to_owned()));
-        self.listen_address().into_iter().chain(far).collect()
+        self.gateway_listen_address().into_iter().chain(far).collect()
     }
 }
 
-pub(super) fn no_ports(engine: &str) -> RuntimeError {
+pub(super) fn ports_unreachable_error(engine_address: &str) -> RuntimeError {
     let why = format!(
-        "containers run, but their ports are not at 127.0.0.1 here: the engine ({engine}) is on another machine, or replab \
+        "containers run, but their ports are not at 127.0.0.1 here: the engine ({engine_address}) is on another machine, or replab \
          runs in a container"
     );
-    hinted("reach a container's port", why, "omit --relays host; or --runtime process")
+    error_with_hint("reach a container's port", why, "omit --relays host; or --runtime process")
 }
 
 /// `here`: the network may be on this host.
-fn no_route(here: bool, shared: bool, names: &str) -> RuntimeError {
+fn host_unreachable_error(network_may_be_local: bool, bridge_is_on_host: bool, tried_addresses: &str) -> RuntimeError {
     let (what, why) = ("link nodes through this host", "no connection of a container reaches this host");
-    if here {
-        let hint = format!("allow it: {}; or omit --relays host, or --runtime process", firewall_command(shared));
-        return hinted(what, format!("{why} at {names}: a firewall drops it, most likely"), hint);
+    if network_may_be_local {
+        let hint = format!(
+            "allow it: {}; or omit --relays host, or --runtime process",
+            firewall_allow_command(bridge_is_on_host)
+        );
+        return error_with_hint(what, format!("{why} at {tried_addresses}: a firewall drops it, most likely"), hint);
     }
-    hinted(what, format!("{why} (tried: {names})"), "omit --relays host; or --runtime process")
+    error_with_hint(what, format!("{why} (tried: {tried_addresses})"), "omit --relays host; or --runtime process")
 }
 
 /// The command that lets containers through this host's firewall until the next boot.
-pub(super) fn firewall_command(shared: bool) -> &'static str {
-    if shared {
+pub(super) fn firewall_allow_command(bridge_is_on_host: bool) -> &'static str {
+    if bridge_is_on_host {
         "sudo iptables -I INPUT -i br-+ -p tcp -j ACCEPT"
     } else {
         // Podman creates a bridge only with the network's first container.
@@ -262,7 +270,7 @@ mod tests {
         let gateway: Option<(IpAddr, Subnet)> = "172.20.0.1".parse().ok().zip("172.20.0.0/16".parse().ok());
         for (shared, gateway) in [(true, gateway), (false, gateway), (false, None)] {
             let network = LabNetwork { id: "n".into(), gateway, shared };
-            for (listen_address, _) in network.candidate_routes() {
+            for (listen_address, _) in network.candidate_routes_to_host() {
                 let ip = listen_address.address().ip();
                 let far = !shared && ip.is_unspecified();
                 assert!(
@@ -274,7 +282,7 @@ mod tests {
                 );
             }
             assert_eq!(
-                network.candidate_routes().iter().any(|(_, name)| name == HOST),
+                network.candidate_routes_to_host().iter().any(|(_, name)| name == HOST),
                 !shared,
                 "by name only where it is elsewhere"
             );

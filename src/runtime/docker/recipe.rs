@@ -9,9 +9,9 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
 use super::connection::Engine;
-use super::failure::{ErrorContext as _, hinted, plain};
+use super::failure::{ErrorContext as _, error_with_hint, runtime_error};
 use super::image::{Image, ImageChoice, find_image};
-use super::text::safe_text;
+use super::text::escape_control_chars;
 use crate::runtime::{ProgressSender, Result};
 
 const SCRIPTS: [(&str, &str); 2] = [
@@ -24,61 +24,61 @@ const RETRY_COMMAND_VAR: &str = "REPLAB_BUILD_COMMAND";
 const EXIT_NEEDS_USER_ACTION: i32 = 4;
 
 /// Why the image can't be built on this machine; None if it is worth a try.
-pub fn build_refusal(choice: &ImageChoice) -> Option<String> {
+pub fn why_image_cannot_be_built(choice: &ImageChoice) -> Option<String> {
     if choice.explicit.is_some() {
         Some("an explicitly named image isn't built".to_owned())
     } else if !Path::new("/etc/debian_version").exists() {
         Some("building an image needs a Debian-like system".to_owned())
     } else if !geteuid().is_root() {
-        Some(format!("building an image needs root: {}", manual_command(choice)))
+        Some(format!("building an image needs root: {}", build_command_with_sudo(choice)))
     } else {
         None
     }
 }
 
-fn manual_command(choice: &ImageChoice) -> String {
+fn build_command_with_sudo(choice: &ImageChoice) -> String {
     let sudo = if geteuid().is_root() { "" } else { "sudo " };
-    format!("{sudo}{}", command(choice))
+    format!("{sudo}{}", image_build_command_line(choice))
 }
 
 /// With the program's full path, because `sudo` searches other directories than the user's shell.
-fn command(choice: &ImageChoice) -> String {
+fn image_build_command_line(choice: &ImageChoice) -> String {
     let program = std::env::current_exe().map_or("replab".to_owned(), |path| path.display().to_string());
     format!("{program} image build --postgres {}", choice.major)
 }
 
 /// The command that builds the image, if this machine can.
-pub fn build_command(choice: &ImageChoice) -> Option<String> {
+pub fn build_command_if_possible(choice: &ImageChoice) -> Option<String> {
     let can = choice.explicit.is_none() && Path::new("/etc/debian_version").exists();
-    can.then(|| manual_command(choice))
+    can.then(|| build_command_with_sudo(choice))
 }
 
 /// Builds the image. This takes a minute and needs a Debian mirror.
 pub async fn build(engine: &Engine, choice: &ImageChoice, progress: &ProgressSender) -> Result<Image> {
-    let name = choice.built_name();
+    let name = choice.locally_built_image_name();
     let what = format!("build {name}");
-    if let Some(why) = build_refusal(choice) {
-        return Err(plain(what, why));
+    if let Some(why) = why_image_cannot_be_built(choice) {
+        return Err(runtime_error(what, why));
     }
     let dir = tempfile::tempdir().failed(&what)?;
-    let mut recipe = write_recipe(dir.path(), choice, &engine.docker_host()).failed(&what)?;
-    let child = recipe.spawn().map_err(|err| plain(&what, format!("bash can't be run: {err}")))?;
-    follow(RunningBuild(child), &what, &name, progress).await?;
+    let mut recipe = write_build_scripts(dir.path(), choice, &engine.docker_host_url()).failed(&what)?;
+    let child = recipe.spawn().map_err(|err| runtime_error(&what, format!("bash can't be run: {err}")))?;
+    forward_build_progress(RunningBuild(child), &what, &name, progress).await?;
     let found = find_image(engine, &ImageChoice { explicit: Some(name), ..choice.clone() }).await?;
-    found.ok_or_else(|| plain(what, "the recipe succeeded, but the image isn't here"))
+    found.ok_or_else(|| runtime_error(what, "the recipe succeeded, but the image isn't here"))
 }
 
 /// Writes the recipe into this directory, which is gone when the user reads the recipe's messages: so they name replab's own command for another try.
-fn write_recipe(dir: &Path, choice: &ImageChoice, host: &str) -> io::Result<Command> {
+fn write_build_scripts(dir: &Path, choice: &ImageChoice, docker_host: &str) -> io::Result<Command> {
     for (file, text) in SCRIPTS {
         std::fs::write(dir.join(file), text)?;
     }
     let mut command = Command::new("bash");
     command
         .arg(dir.join("build.sh"))
-        .args([&choice.major.to_string(), &choice.built_name()])
-        .env(RETRY_COMMAND_VAR, self::command(choice))
-        .env("DOCKER_HOST", host)
+        .args([&choice.major.to_string(), &choice.locally_built_image_name()])
+        .env(RETRY_COMMAND_VAR, self::image_build_command_line(choice))
+        .env("DOCKER_HOST", docker_host)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::piped());
@@ -97,7 +97,12 @@ impl Drop for RunningBuild {
     }
 }
 
-async fn follow(mut building: RunningBuild, what: &str, name: &str, progress: &ProgressSender) -> Result<()> {
+async fn forward_build_progress(
+    mut building: RunningBuild,
+    operation: &str,
+    image_name: &str,
+    progress: &ProgressSender,
+) -> Result<()> {
     let mut last = String::new();
     if let Some(stderr) = building.0.stderr.take() {
         let mut lines = BufReader::new(stderr).lines();
@@ -105,20 +110,20 @@ async fn follow(mut building: RunningBuild, what: &str, name: &str, progress: &P
             let Some(message) = line.strip_prefix(LINE_PREFIX) else { continue };
             match message.strip_prefix("phase ") {
                 // The build continues even if the progress receiver is gone.
-                Some(phase) => drop(progress.send(format!("building {name}: {}", safe_text(phase)))),
+                Some(phase) => drop(progress.send(format!("building {image_name}: {}", escape_control_chars(phase)))),
                 None => message.clone_into(&mut last),
             }
         }
     }
-    let status = building.0.wait().await.failed(what)?;
+    let status = building.0.wait().await.failed(operation)?;
     if status.success() {
         return Ok(());
     }
     let why = last.strip_prefix("error: ").unwrap_or(&last);
     match why.split_once(" Run: ").filter(|_| status.code() == Some(EXIT_NEEDS_USER_ACTION)) {
-        Some((why, command)) => Err(hinted(what, why, safe_text(command))),
-        None if why.is_empty() => Err(plain(what, format!("the recipe failed: {status}"))),
-        None => Err(plain(what, why)),
+        Some((why, command)) => Err(error_with_hint(operation, why, escape_control_chars(command))),
+        None if why.is_empty() => Err(runtime_error(operation, format!("the recipe failed: {status}"))),
+        None => Err(runtime_error(operation, why)),
     }
 }
 
@@ -129,7 +134,7 @@ mod tests {
     async fn run_script(script: &str) -> (Result<()>, Vec<String>) {
         let child = Command::new("bash").arg("-c").arg(script).stderr(Stdio::piped()).spawn().expect("bash");
         let (progress, mut phases) = tokio::sync::mpsc::unbounded_channel();
-        let result = follow(RunningBuild(child), "build x", "x", &progress).await;
+        let result = forward_build_progress(RunningBuild(child), "build x", "x", &progress).await;
         drop(progress);
         let mut all = Vec::new();
         while let Some(phase) = phases.recv().await {
@@ -159,11 +164,11 @@ mod tests {
     async fn retry_hint_names_replab_command() {
         let dir = tempfile::tempdir().expect("a directory");
         let choice = ImageChoice { explicit: None, major: 17 };
-        let mut command = write_recipe(dir.path(), &choice, "unix:///nowhere").expect("written");
+        let mut command = write_build_scripts(dir.path(), &choice, "unix:///nowhere").expect("written");
         // Fakes a non-root user: the recipe reports that it needs root before doing anything.
         let child = command.env("BASH_FUNC_id%%", "() { echo 1000; }").spawn().expect("bash");
         let (progress, _phases) = tokio::sync::mpsc::unbounded_channel();
-        let err = follow(RunningBuild(child), "build x", "x", &progress).await.expect_err("no root");
+        let err = forward_build_progress(RunningBuild(child), "build x", "x", &progress).await.expect_err("no root");
         let hint = err.hint.expect("a hint");
         assert!(hint.starts_with("sudo /") && hint.ends_with(" image build --postgres 17"), "{hint}");
     }
@@ -177,6 +182,6 @@ mod tests {
     #[test]
     fn explicit_image_is_not_built() {
         let choice = ImageChoice { explicit: Some("my/pg".into()), major: 17 };
-        assert!(build_refusal(&choice).is_some());
+        assert!(why_image_cannot_be_built(&choice).is_some());
     }
 }

@@ -18,11 +18,11 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use super::confine::{self, ContainerLimits};
 use super::connection::Engine;
-use super::container::{Container, create_tracked};
-use super::failure::{self, ErrorContext as _, plain};
+use super::container::{Container, spawn_create_container};
+use super::failure::{self, ErrorContext as _, runtime_error};
 use super::network::{self, PendingNetwork};
 use super::program::{self, RelayProgram};
-use super::text::safe_text;
+use super::text::escape_control_chars;
 use super::{DockerRuntime, labels};
 use crate::relay::helper::RelayHelper;
 use crate::runtime::events::EventSender;
@@ -62,7 +62,12 @@ pub(super) struct RelayContainer {
 }
 
 impl RelayContainer {
-    pub(super) fn start(runtime: &DockerRuntime, network: PendingNetwork, scope: SidecarScope, why: &str) -> Self {
+    pub(super) fn start(
+        runtime: &DockerRuntime,
+        network: PendingNetwork,
+        scope: SidecarScope,
+        sidecar_reason: &str,
+    ) -> Self {
         let (helper, first_start) = (RelayHelper::default(), watch::Sender::new(None));
         let mut supervisor = Supervisor {
             engine: runtime.engine.clone(),
@@ -78,18 +83,18 @@ impl RelayContainer {
         let first_start = first_start.subscribe();
         // Tracked, because the removal of the lab must wait for it: otherwise it could still create a container.
         let task = runtime.tasks.spawn(async move {
-            let Err(why) = supervisor.keep_running().await;
+            let Err(why) = supervisor.restart_container_forever().await;
             supervisor.first_start.send_replace(Some(Err(why)));
         });
-        Self { helper, scope, why: why.to_owned(), first_start, _supervisor: AbortOnDropHandle::new(task) }
+        Self { helper, scope, why: sidecar_reason.to_owned(), first_start, _supervisor: AbortOnDropHandle::new(task) }
     }
 
     /// Waits until the first container runs; an error says why it can't.
-    pub(super) fn started(&self) -> impl Future<Output = Result<()>> + Send + use<> {
+    pub(super) fn wait_until_started(&self) -> impl Future<Output = Result<()>> + Send + use<> {
         let mut first_start = self.first_start.clone();
         async move {
             let result = first_start.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
-            result.unwrap_or_else(|| Err(plain(OPERATION, "the lab is ending")))
+            result.unwrap_or_else(|| Err(runtime_error(OPERATION, "the lab is ending")))
         }
     }
 }
@@ -99,7 +104,7 @@ struct Supervisor {
     engine: Engine,
     owner: Owner,
     network: PendingNetwork,
-    /// See [`DockerRuntime::with_program`].
+    /// See [`DockerRuntime::with_relay_program`].
     program: Option<PathBuf>,
     tasks: TaskTracker,
     events: EventSender,
@@ -111,11 +116,11 @@ struct Supervisor {
 
 impl Supervisor {
     /// Returns only if the first container can't be started.
-    async fn keep_running(&mut self) -> Result<Infallible> {
+    async fn restart_container_forever(&mut self) -> Result<Infallible> {
         // Build the image only once: after an upgrade this program's libraries may be gone.
-        let mut program = program::ensure(&self.engine, self.program.as_deref()).await?;
+        let mut program = program::find_or_build_relay_image(&self.engine, self.program.as_deref()).await?;
         loop {
-            let why = match self.run_once(&mut program).await {
+            let why = match self.run_one_container(&mut program).await {
                 Err(why) if self.first_start.borrow().is_none() => return Err(why),
                 Err(why) => why.why,
                 Ok(()) => String::new(),
@@ -128,10 +133,10 @@ impl Supervisor {
     }
 
     /// Runs one container, from its creation to its removal.
-    async fn run_once(&mut self, program: &mut RelayProgram) -> Result<()> {
+    async fn run_one_container(&mut self, program: &mut RelayProgram) -> Result<()> {
         self.network.clone().await?;
-        let container = Container::new(&self.engine.docker, &self.create(program).await?, OPERATION);
-        let ended = self.control(&container).await;
+        let container = Container::new(&self.engine.docker, &self.create_relay_container(program).await?, OPERATION);
+        let ended = self.start_and_control_relays(&container).await;
         if let Err(error) = container.remove().await {
             tracing::warn!(%error, "the relay container will be removed with the lab");
         }
@@ -139,29 +144,29 @@ impl Supervisor {
     }
 
     /// Starts the container and controls its relays until it ends.
-    async fn control(&mut self, container: &Container) -> Result<()> {
+    async fn start_and_control_relays(&mut self, container: &Container) -> Result<()> {
         let (report, attached) = oneshot::channel();
         let (engine, id) = (self.engine.clone(), container.id.clone());
         let stream = async move {
-            let stream = attach(&engine, &id).await;
+            let stream = attach_to_stdio(&engine, &id).await;
             // Fails only if the caller is gone.
             drop(report.send(stream.as_ref().map(drop).map_err(Clone::clone)));
             stream.map_err(|err| io::Error::other(err.why))
         };
-        let mut control_task = self.helper.control(stream).failed(OPERATION)?;
+        let mut control_task = self.helper.spawn_control_task(stream).failed(OPERATION)?;
         attached.await.failed(OPERATION)??;
         container.start().await?;
         let end = Instant::now() + RESPONSE_TIMEOUT;
         loop {
             let answers = tokio::select! {
                 ended = &mut control_task => return ended.failed(OPERATION)?.failed(OPERATION),
-                answers = self.helper.sync() => answers,
+                answers = self.helper.wait_until_changes_applied() => answers,
             };
             if answers {
                 break;
             }
             if Instant::now() >= end {
-                return Err(failure::timed_out(OPERATION, RESPONSE_TIMEOUT));
+                return Err(failure::timeout_error(OPERATION, RESPONSE_TIMEOUT));
             }
         }
         self.first_start.send_replace(Some(Ok(())));
@@ -172,62 +177,68 @@ impl Supervisor {
     }
 
     /// Creates the container and returns its id.
-    async fn create(&self, program: &mut RelayProgram) -> Result<String> {
+    async fn create_relay_container(&self, program: &mut RelayProgram) -> Result<String> {
         // With a hyphen in the last part, which no node's container has.
         let (docker, name) = (&self.engine.docker, format!("replab-{}-relay-helper", self.owner.lab));
-        let request = |program: &RelayProgram| create_tracked(docker, &self.tasks, &name, self.body(program));
-        let is_own = |labels: &labels::Labels| labels::non_empty(labels, labels::LAB) == Some(self.owner.lab.as_str());
+        let request = |program: &RelayProgram| {
+            spawn_create_container(docker, &self.tasks, &name, self.container_create_body(program))
+        };
+        let is_own =
+            |labels: &labels::Labels| labels::non_empty_value(labels, labels::LAB) == Some(self.owner.lab.as_str());
         match request(program).await.failed(OPERATION)? {
             // An old container that could not be removed while the engine was unreachable.
             Err(err)
-                if failure::status(&err) == Some(409)
-                    && Container::new(docker, &name, OPERATION).remove_if(is_own).await? => {}
+                if failure::http_status(&err) == Some(409)
+                    && Container::new(docker, &name, OPERATION).remove_if_labels_match(is_own).await? => {}
             // The image was removed while no container used it.
-            Err(err) if failure::is_missing(&err) => {
-                *program = program::ensure(&self.engine, self.program.as_deref()).await?;
+            Err(err) if failure::is_not_found(&err) => {
+                *program = program::find_or_build_relay_image(&self.engine, self.program.as_deref()).await?;
             }
             created => return created.failed(OPERATION),
         }
         request(program).await.failed(OPERATION)?.failed(OPERATION)
     }
 
-    fn body(&self, program: &RelayProgram) -> ContainerCreateBody {
+    fn container_create_body(&self, program: &RelayProgram) -> ContainerCreateBody {
         ContainerCreateBody {
             image: Some(program.image.clone()),
             hostname: Some(HOST.to_owned()),
             user: Some(USER.to_owned()),
             entrypoint: Some(program.entrypoint.clone()),
             cmd: Some(vec!["relay".to_owned()]),
-            labels: Some(labels::of_lab(&self.owner)),
+            labels: Some(labels::lab_labels(&self.owner)),
             attach_stdin: Some(true),
             attach_stdout: Some(true),
             attach_stderr: Some(true),
             open_stdin: Some(true),
             stdin_once: Some(true),
             host_config: Some(HostConfig {
-                network_mode: Some(network::name(&self.owner)),
+                network_mode: Some(network::lab_network_name(&self.owner)),
                 readonly_rootfs: Some(true),
                 // The links' data must not end up in a log.
                 log_config: Some(HostConfigLogConfig { typ: Some("none".to_owned()), config: None }),
-                ..confine::host_config(LIMITS)
+                ..confine::restricted_host_config(LIMITS)
             }),
-            networking_config: Some(network::with_alias(&self.owner, HOST)),
+            networking_config: Some(network::config_with_host_alias(&self.owner, HOST)),
             ..ContainerCreateBody::default()
         }
     }
 }
 
 /// Attaches to a container's standard input and output. Detaching by keys is off, because some engines look for the keys in any stream.
-async fn attach(engine: &Engine, id: &str) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>> {
+async fn attach_to_stdio(
+    engine: &Engine,
+    container_id: &str,
+) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>> {
     let options =
         AttachContainerOptionsBuilder::new().stdin(true).stdout(true).stderr(true).stream(true).detach_keys("").build();
-    let attached = engine.new_client()?.attach_container(id, Some(options)).await;
+    let attached = engine.new_client()?.attach_container(container_id, Some(options)).await;
     let AttachContainerResults { input, output } = attached.failed(OPERATION)?;
     let bytes = output.filter_map(async |part| match part {
         Ok(LogOutput::StdOut { message }) => Some(Ok(message)),
         // Standard error has only the reason for the program's end.
         Ok(LogOutput::StdErr { message }) => {
-            Some(Err(io::Error::other(safe_text(String::from_utf8_lossy(&message).trim()))))
+            Some(Err(io::Error::other(escape_control_chars(String::from_utf8_lossy(&message).trim()))))
         }
         Ok(_) => None,
         Err(error) => Some(Err(io::Error::other(error))),

@@ -3,12 +3,12 @@
 
 use std::path::PathBuf;
 
-use super::failure::{hinted, plain};
+use super::failure::{error_with_hint, runtime_error};
 use super::network::{self, PendingNetwork};
 use super::relay_container::{RelayContainer, SidecarScope};
 use super::{DockerRuntime, program, reachability};
 use crate::relay::helper::RelayHelper;
-use crate::runtime::{Result, locked};
+use crate::runtime::{Result, lock_ignoring_poison};
 
 /// A reason to use the sidecar, found by the connectivity probe.
 pub const NO_PORTS: &str = "this host does not reach the ports of containers";
@@ -30,14 +30,14 @@ pub enum RelayMode {
 impl DockerRuntime {
     /// Sets where relays may run.
     #[must_use]
-    pub fn with_relays(mut self, relays: RelayMode) -> Self {
+    pub fn with_relay_mode(mut self, relays: RelayMode) -> Self {
         self.relays = relays;
         self
     }
 
     /// Sets the program for the relay container, for programs that aren't replab but were built together with it.
     #[must_use]
-    pub fn with_program(mut self, program: PathBuf) -> Self {
+    pub fn with_relay_program(mut self, program: PathBuf) -> Self {
         self.program = Some(program);
         self
     }
@@ -45,13 +45,13 @@ impl DockerRuntime {
     /// Refuses an engine that can't run the lab as requested: one whose containers can't be reached from here or, if
     /// `links` between nodes need faults, can't reach this host. If relays may run in a container, they do so from
     /// then on instead. May create the lab's network, which `destroy_all` removes.
-    pub async fn check_connectivity(&self, links: bool) -> Result<()> {
+    pub async fn check_connectivity(&self, needs_link_faults: bool) -> Result<()> {
         if let Some(why) = self.forced_sidecar_reason() {
             return self.use_relay_container(SidecarScope::All, &why).await;
         }
         let may_move = self.relays == RelayMode::Auto;
         // If so, the first standby's own connection proves the rest.
-        let enough = !links || may_move;
+        let enough = !needs_link_faults || may_move;
         if enough && self.engine.is_local().await {
             return Ok(());
         }
@@ -59,12 +59,12 @@ impl DockerRuntime {
         if enough && network.shared {
             return Ok(());
         }
-        let found = self.reachability(&network).await?;
+        let found = self.probe_reachability(&network).await?;
         match found.listen_address {
             _ if !found.ports && may_move => self.use_relay_container(SidecarScope::All, NO_PORTS).await,
-            _ if !found.ports => Err(reachability::no_ports(&self.engine.address())),
+            _ if !found.ports => Err(reachability::ports_unreachable_error(&self.engine.address())),
             Err(_) if may_move => self.use_relay_container(SidecarScope::All, NO_ROUTE).await,
-            listen_address if links => listen_address.map(drop),
+            listen_address if needs_link_faults => listen_address.map(drop),
             _ => Ok(()),
         }
     }
@@ -82,52 +82,57 @@ impl DockerRuntime {
 
     /// Both results of `prove`: whether containers' ports are on this host, and whether containers reach
     /// it. `destroy_all` removes the network that it creates.
-    pub async fn probe_connectivity(&self) -> Result<(Result<()>, Result<()>)> {
+    pub async fn probe_ports_and_host_route(&self) -> Result<(Result<()>, Result<()>)> {
         if let Some(why) = self.forced_sidecar_reason() {
-            let why = plain("link nodes through this host", why);
+            let why = runtime_error("link nodes through this host", why);
             return Ok((Err(why.clone()), Err(why)));
         }
         let network = self.network().await?;
-        let found = self.reachability(&network).await?;
-        let ports = if found.ports { Ok(()) } else { Err(reachability::no_ports(&self.engine.address())) };
+        let found = self.probe_reachability(&network).await?;
+        let ports =
+            if found.ports { Ok(()) } else { Err(reachability::ports_unreachable_error(&self.engine.address())) };
         Ok((ports, found.listen_address.map(drop)))
     }
 
     /// Starts the relay container and waits until it runs.
-    pub async fn try_sidecar(&self) -> Result<()> {
+    pub async fn start_sidecar_and_wait(&self) -> Result<()> {
         self.use_relay_container(SidecarScope::All, "it is tried").await?;
-        self.until_relay_container_runs().await
+        self.wait_for_relay_container().await
     }
 
     /// Makes relays run in a container from now on. Returns once the image exists; the container starts in the background.
     pub(super) async fn use_relay_container(&self, scope: SidecarScope, why: &str) -> Result<()> {
         if self.relays == RelayMode::Host {
             let hint = "omit --relays, or use --relays sidecar";
-            return Err(hinted("run relays in a sidecar", "`--relays host` keeps them in this process", hint));
+            return Err(error_with_hint("run relays in a sidecar", "`--relays host` keeps them in this process", hint));
         }
-        program::ensure(&self.engine, self.program.as_deref()).await?;
+        program::find_or_build_relay_image(&self.engine, self.program.as_deref()).await?;
         let network = self.network();
-        locked(&self.relay_container).get_or_insert_with(|| {
-            *locked(&self.early_network) = Some(network.clone());
+        lock_ignoring_poison(&self.relay_container).get_or_insert_with(|| {
+            *lock_ignoring_poison(&self.early_network) = Some(network.clone());
             RelayContainer::start(self, network, scope, why)
         });
         Ok(())
     }
 
     /// Waits until the relay container runs, if one is needed.
-    pub(super) async fn until_relay_container_runs(&self) -> Result<()> {
-        let Some(started) = locked(&self.relay_container).as_ref().map(RelayContainer::started) else { return Ok(()) };
+    pub(super) async fn wait_for_relay_container(&self) -> Result<()> {
+        let Some(started) =
+            lock_ignoring_poison(&self.relay_container).as_ref().map(RelayContainer::wait_until_started)
+        else {
+            return Ok(());
+        };
         started.await
     }
 
     /// The relay container, if links go through one.
-    pub(super) fn helper(&self) -> Option<RelayHelper> {
-        locked(&self.relay_container).as_ref().map(|container| container.helper.clone())
+    pub(super) fn sidecar_for_links(&self) -> Option<RelayHelper> {
+        lock_ignoring_poison(&self.relay_container).as_ref().map(|container| container.helper.clone())
     }
 
     /// The relay container, if all connections go through it.
-    pub(super) fn helper_for_all(&self) -> Option<RelayHelper> {
-        let container = locked(&self.relay_container);
+    pub(super) fn sidecar_for_all_connections(&self) -> Option<RelayHelper> {
+        let container = lock_ignoring_poison(&self.relay_container);
         container
             .as_ref()
             .filter(|container| container.scope == SidecarScope::All)
@@ -136,7 +141,7 @@ impl DockerRuntime {
 
     /// The lab's network: the one being created, otherwise looked up or created.
     pub(super) fn network(&self) -> PendingNetwork {
-        let pending = locked(&self.early_network).take();
-        pending.unwrap_or_else(|| network::spawn_ensure(&self.engine.docker, &self.owner, &self.tasks))
+        let pending = lock_ignoring_poison(&self.early_network).take();
+        pending.unwrap_or_else(|| network::spawn_find_or_create(&self.engine.docker, &self.owner, &self.tasks))
     }
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use bollard::{API_DEFAULT_VERSION, Docker};
 
 use super::container::Container;
-use crate::runtime::locked;
+use crate::runtime::lock_ignoring_poison;
 
 /// The request's method and the end of its path, then the status and body of the answer.
 pub(super) type ScriptedResponse = (&'static str, &'static str, u16, Vec<u8>);
@@ -30,7 +30,7 @@ impl ScriptedEngine {
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 // Fails if the client has closed the connection.
-                let _ = answer(&stream, &mut answers, &received);
+                let _ = serve_scripted_response(&stream, &mut answers, &received);
             }
         });
         Self { _dir: dir, docker, requests }
@@ -41,12 +41,12 @@ impl ScriptedEngine {
         Container::new(&self.docker, "c1", "test")
     }
 
-    pub(super) fn requests(&self) -> Vec<String> {
-        locked(&self.requests).clone()
+    pub(super) fn received_requests(&self) -> Vec<String> {
+        lock_ignoring_poison(&self.requests).clone()
     }
 }
 
-fn answer(
+fn serve_scripted_response(
     mut stream: &UnixStream,
     answers: &mut Vec<ScriptedResponse>,
     received: &Mutex<Vec<String>>,
@@ -66,7 +66,7 @@ fn answer(
     }
     let mut body = vec![0; length];
     reader.read_exact(&mut body)?;
-    locked(received).push(String::from_utf8_lossy(&body).into_owned());
+    lock_ignoring_poison(received).push(String::from_utf8_lossy(&body).into_owned());
     let mut words = request_line.split([' ', '?']);
     let (method, path) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
     let fits = |answer: &ScriptedResponse| answer.0 == method && path.ends_with(answer.1);

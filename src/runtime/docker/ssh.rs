@@ -17,9 +17,9 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader, copy, sink};
 use tokio::process::{ChildStdin, Command};
 use tokio::time::timeout;
 
-use super::failure::{ErrorContext as _, hinted, plain};
+use super::failure::{ErrorContext as _, error_with_hint, runtime_error};
 use super::host::SshLogin;
-use crate::runtime::{Leftover, Result, RuntimeError, entries};
+use crate::runtime::{Leftover, Result, RuntimeError, dir_entry_paths};
 
 /// The kind of these leftovers.
 pub const FORWARD: &str = "ssh socket";
@@ -76,7 +76,7 @@ impl SshForward {
     pub(super) async fn open(login: &SshLogin) -> Result<Self> {
         let what = format!("reach the engine at {}", login.to);
         let dir = create_dir().failed(&what)?;
-        let mut ssh = command(login, dir.path()).spawn().failed(&what)?;
+        let mut ssh = ssh_forward_command(login, dir.path()).spawn().failed(&what)?;
         // From now on the shell removes it.
         let dir = dir.keep();
         let socket = dir.join(SOCKET);
@@ -105,7 +105,11 @@ impl SshForward {
         let mut why = Vec::new();
         drop(timeout(Duration::from_secs(1), errors.read_to_end(&mut why)).await);
         let (to, why) = (login.ssh_args().join(" "), String::from_utf8_lossy(&why));
-        Err(if logged_in.is_err() { login_timed_out(&what, &to, &why) } else { refusal(&what, &to, &why) })
+        Err(if logged_in.is_err() {
+            login_timeout_error(&what, &to, &why)
+        } else {
+            ssh_failure_error(&what, &to, &why)
+        })
     }
 
     pub(super) fn socket(&self) -> &Path {
@@ -117,7 +121,7 @@ fn create_dir() -> io::Result<TempDir> {
     tempfile::Builder::new().prefix(PREFIX).permissions(Permissions::from_mode(0o700)).tempdir()
 }
 
-fn command(login: &SshLogin, dir: &Path) -> Command {
+fn ssh_forward_command(login: &SshLogin, dir: &Path) -> Command {
     let mut ssh = Command::new("sh");
     ssh.args(["-c", RUN, "sh"]).arg(dir).args(["ssh", "-T"]).args(OPTIONS.iter().flat_map(|option| ["-o", option]));
     ssh.arg("-L").arg(format!("{}:{}", dir.join(SOCKET).display(), login.socket.display()));
@@ -130,28 +134,32 @@ fn command(login: &SshLogin, dir: &Path) -> Command {
     ssh
 }
 
-fn login_timed_out(what: &str, to: &str, text: &str) -> RuntimeError {
-    let text = lines(text).last().map_or(String::new(), |line| format!(" (ssh: {line})"));
-    hinted(what, format!("ssh could not log in within {} s{text}", LOGIN_TIMEOUT.as_secs()), format!("try ssh {to}"))
+fn login_timeout_error(operation: &str, destination: &str, text: &str) -> RuntimeError {
+    let text = non_empty_lines(text).last().map_or(String::new(), |line| format!(" (ssh: {line})"));
+    error_with_hint(
+        operation,
+        format!("ssh could not log in within {} s{text}", LOGIN_TIMEOUT.as_secs()),
+        format!("try ssh {destination}"),
+    )
 }
 
-fn lines(text: &str) -> Vec<&str> {
+fn non_empty_lines(text: &str) -> Vec<&str> {
     text.lines().map(str::trim).filter(|line| !line.is_empty()).collect()
 }
 
-fn refusal(what: &str, to: &str, text: &str) -> RuntimeError {
-    let lines = lines(text);
+fn ssh_failure_error(operation: &str, destination: &str, ssh_stderr: &str) -> RuntimeError {
+    let lines = non_empty_lines(ssh_stderr);
     let why = lines.last().copied().unwrap_or("ssh exited without a message");
     match HINTS.iter().find(|(pattern, _)| lines.iter().any(|line| line.contains(pattern))) {
-        Some((_, hint)) => hinted(what, why, format!("{hint}{to}")),
-        None => plain(what, why),
+        Some((_, hint)) => error_with_hint(operation, why, format!("{hint}{destination}")),
+        None => runtime_error(operation, why),
     }
 }
 
 /// Directories of this user whose ssh has ended.
-pub fn abandoned_forwards() -> Vec<Leftover> {
-    let abandoned = entries(&std::env::temp_dir()).filter(|dir| is_abandoned(dir));
-    abandoned.map(|dir| Leftover::abandoned(FORWARD, &dir)).collect()
+pub fn abandoned_forward_dirs() -> Vec<Leftover> {
+    let abandoned = dir_entry_paths(&std::env::temp_dir()).filter(|dir| is_abandoned(dir));
+    abandoned.map(|dir| Leftover::abandoned_dir(FORWARD, &dir)).collect()
 }
 
 fn is_abandoned(dir: &Path) -> bool {
@@ -167,10 +175,10 @@ fn is_abandoned(dir: &Path) -> bool {
 }
 
 /// Removes one after checking it again.
-pub fn remove_forward(left: &Leftover) -> Result<()> {
-    let (dir, what) = (Path::new(&left.id), format!("remove {}", left.name));
+pub fn remove_forward_dir(leftover: &Leftover) -> Result<()> {
+    let (dir, what) = (Path::new(&leftover.id), format!("remove {}", leftover.name));
     if !is_abandoned(dir) {
-        return Err(plain(what, "it isn't an abandoned ssh socket"));
+        return Err(runtime_error(what, "it isn't an abandoned ssh socket"));
     }
     fs::remove_dir_all(dir).failed(&what)
 }
@@ -182,12 +190,12 @@ mod tests {
     #[test]
     fn ssh_errors_have_hints() {
         let text = "No ED25519 host key is known for there and you have requested strict checking.\r\nHost key verification failed.\r\n";
-        let err = refusal("x", "me@there", text);
+        let err = ssh_failure_error("x", "me@there", text);
         assert_eq!(err.why, "Host key verification failed.");
         assert!(err.hint.is_some_and(|hint| hint.ends_with("ssh me@there")));
-        assert!(refusal("x", "y", "").why.contains("without a message"));
+        assert!(ssh_failure_error("x", "y", "").why.contains("without a message"));
         assert_eq!(
-            login_timed_out("x", "y", "Welcome\nand wait\n").why,
+            login_timeout_error("x", "y", "Welcome\nand wait\n").why,
             "ssh could not log in within 30 s (ssh: and wait)"
         );
     }
@@ -199,13 +207,13 @@ mod tests {
         let listener = std::os::unix::net::UnixListener::bind(dir.path().join(SOCKET)).expect("bound");
         assert!(!is_abandoned(dir.path()), "a process is listening");
         drop(listener);
-        let left = Leftover::abandoned(FORWARD, dir.path());
+        let left = Leftover::abandoned_dir(FORWARD, dir.path());
         // A program that another test starts just now may have it for a moment longer.
         let end = std::time::Instant::now() + Duration::from_secs(10);
         while !is_abandoned(dir.path()) && std::time::Instant::now() < end {
             std::thread::yield_now();
         }
-        assert!(remove_forward(&left).is_ok() && !dir.path().exists());
-        assert!(remove_forward(&left).is_err(), "what isn't there isn't ours");
+        assert!(remove_forward_dir(&left).is_ok() && !dir.path().exists());
+        assert!(remove_forward_dir(&left).is_err(), "what isn't there isn't ours");
     }
 }

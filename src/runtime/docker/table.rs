@@ -8,8 +8,8 @@ use tokio::sync::oneshot;
 use super::kept_container::KeptContainer;
 use super::tunnel::TunnelListener;
 use crate::model::NodeName;
-use crate::runtime::ports::{Ports, until_free};
-use crate::runtime::{DataOrigin, NodeFile, Result, locked};
+use crate::runtime::ports::{Ports, wait_until_free};
+use crate::runtime::{DataOrigin, NodeFile, Result, lock_ignoring_poison};
 
 #[derive(Clone, Debug)]
 pub(super) struct ContainerNode {
@@ -23,13 +23,13 @@ pub(super) struct ContainerNode {
 }
 
 impl ContainerNode {
-    pub(super) fn published(&self) -> Option<u16> {
+    pub(super) fn published_host_port(&self) -> Option<u16> {
         self.tunnel.is_none().then_some(self.port)
     }
 
-    pub(super) async fn until_port_is_free(&self) {
-        if let Some(port) = self.published() {
-            until_free(port).await;
+    pub(super) async fn wait_until_port_is_free(&self) {
+        if let Some(port) = self.published_host_port() {
+            wait_until_free(port).await;
         }
     }
 }
@@ -59,104 +59,105 @@ pub(super) struct NodeTable(Arc<Mutex<NodeTableState>>);
 
 impl NodeTable {
     /// Reads or changes a node's entry; None if there is no such node.
-    pub(super) fn with<T>(&self, name: &NodeName, change: impl FnOnce(&mut NodeEntry) -> T) -> Option<T> {
-        locked(&self.0).nodes.get_mut(name).map(change)
+    pub(super) fn with_entry<T>(&self, name: &NodeName, change: impl FnOnce(&mut NodeEntry) -> T) -> Option<T> {
+        lock_ignoring_poison(&self.0).nodes.get_mut(name).map(change)
     }
 
     pub(super) fn get(&self, name: &NodeName) -> Option<ContainerNode> {
-        self.with(name, |entry| entry.node.clone())
+        self.with_entry(name, |entry| entry.node.clone())
     }
 
-    pub(super) fn take_first_files(&self, name: &NodeName) -> Option<Vec<NodeFile>> {
-        self.with(name, |entry| entry.first_files.take())?
+    pub(super) fn take_initial_files(&self, name: &NodeName) -> Option<Vec<NodeFile>> {
+        self.with_entry(name, |entry| entry.first_files.take())?
     }
 
-    pub(super) fn set_first_files(&self, name: &NodeName, files: Vec<NodeFile>) {
-        self.with(name, |entry| entry.first_files = Some(files));
+    pub(super) fn set_initial_files(&self, name: &NodeName, files: Vec<NodeFile>) {
+        self.with_entry(name, |entry| entry.first_files = Some(files));
     }
 
     /// Adds to the first files of a node; false if the node was started already.
-    pub(super) fn add_first_files(&self, name: &NodeName, files: &[NodeFile]) -> bool {
+    pub(super) fn try_add_initial_files(&self, name: &NodeName, files: &[NodeFile]) -> bool {
         let add = |entry: &mut NodeEntry| entry.first_files.as_mut().map(|first| first.extend_from_slice(files));
-        self.with(name, add).flatten().is_some()
+        self.with_entry(name, add).flatten().is_some()
     }
 
     /// The node's kept container, if it is still up.
-    pub(super) fn kept(&self, name: &NodeName) -> Option<Arc<KeptContainer>> {
-        self.with(name, |entry| {
+    pub(super) fn kept_container(&self, name: &NodeName) -> Option<Arc<KeptContainer>> {
+        self.with_entry(name, |entry| {
             entry.kept.take_if(|kept| kept.is_gone());
             entry.kept.clone()
         })?
     }
 
     /// The node's kept container, if nothing runs in it.
-    pub(super) fn kept_idle(&self, name: &NodeName) -> Option<Arc<KeptContainer>> {
-        self.kept(name).filter(|kept| kept.exit_code().is_some())
+    pub(super) fn idle_kept_container(&self, name: &NodeName) -> Option<Arc<KeptContainer>> {
+        self.kept_container(name).filter(|kept| kept.exit_code().is_some())
     }
 
     pub(super) fn insert(&self, name: &NodeName, node: ContainerNode, first_files: Option<Vec<NodeFile>>) {
-        let mut inner = locked(&self.0);
+        let mut inner = lock_ignoring_poison(&self.0);
         inner.ports.reclaim(node.port);
         inner.nodes.insert(name.clone(), NodeEntry { node, first_files, kept: None, is_marked: false });
     }
 
     pub(super) fn remove(&self, name: &NodeName) -> Option<ContainerNode> {
-        let mut inner = locked(&self.0);
+        let mut inner = lock_ignoring_poison(&self.0);
         let node = inner.nodes.remove(name)?.node;
         inner.ports.release(node.port);
         Some(node)
     }
 
     pub(super) fn clear(&self) {
-        let mut inner = locked(&self.0);
+        let mut inner = lock_ignoring_poison(&self.0);
         inner.nodes.clear();
         inner.ports = Ports::default();
     }
 
     pub(super) fn claim_port(&self) -> Result<u16> {
-        locked(&self.0).ports.claim()
+        lock_ignoring_poison(&self.0).ports.claim()
     }
 
     pub(super) fn release_port(&self, port: u16) {
-        locked(&self.0).ports.release(port);
+        lock_ignoring_poison(&self.0).ports.release(port);
     }
 
-    pub(super) fn ids(&self) -> Vec<String> {
-        locked(&self.0).nodes.values().map(|entry| entry.node.id.clone()).collect()
+    pub(super) fn container_ids(&self) -> Vec<String> {
+        lock_ignoring_poison(&self.0).nodes.values().map(|entry| entry.node.id.clone()).collect()
     }
 
     /// Suppresses this container's events until the engine reports the job's end, which the channel signals.
-    pub(super) fn start_job(&self, id: &str) -> oneshot::Receiver<()> {
+    pub(super) fn register_job(&self, container_id: &str) -> oneshot::Receiver<()> {
         let (end, ended) = oneshot::channel();
-        locked(&self.0).jobs.insert(id.to_owned(), end);
+        lock_ignoring_poison(&self.0).jobs.insert(container_id.to_owned(), end);
         ended
     }
 
     /// Whether a job runs in this container instead of a server.
-    pub(super) fn runs_job(&self, id: &str) -> bool {
-        locked(&self.0).jobs.contains_key(id)
+    pub(super) fn is_running_job(&self, container_id: &str) -> bool {
+        lock_ignoring_poison(&self.0).jobs.contains_key(container_id)
     }
 
-    pub(super) fn forget_job(&self, id: &str) {
-        locked(&self.0).jobs.remove(id);
+    pub(super) fn forget_job(&self, container_id: &str) {
+        lock_ignoring_poison(&self.0).jobs.remove(container_id);
     }
 
     /// Forgets cancelled jobs after the event stream broke, because their ends may have been missed.
     pub(super) fn forget_cancelled_jobs(&self) {
-        locked(&self.0).jobs.retain(|_, end| !end.is_closed());
+        lock_ignoring_poison(&self.0).jobs.retain(|_, end| !end.is_closed());
     }
 
     /// Records an event (`action`) of this container. False if it belongs to a job, or to a container that is no longer a node.
-    pub(super) fn concerns_server(&self, name: &NodeName, id: &str, action: &str) -> bool {
-        let mut inner = locked(&self.0);
+    pub(super) fn record_and_check_server_event(&self, name: &NodeName, container_id: &str, action: &str) -> bool {
+        let mut inner = lock_ignoring_poison(&self.0);
         if action == "die"
-            && let Some(end) = inner.jobs.remove(id)
+            && let Some(end) = inner.jobs.remove(container_id)
         {
             // Fails if the job's caller was cancelled.
             let _ = end.send(());
             return false;
         }
-        !inner.jobs.contains_key(id) && inner.nodes.get(name).is_some_and(|entry| entry.node.id == id)
+        !inner.jobs.contains_key(container_id)
+            && inner.nodes.get(name).is_some_and(|entry| entry.node.id == container_id)
     }
 }
 
@@ -173,23 +174,23 @@ mod tests {
     #[test]
     fn events_of_replaced_container_are_ignored() {
         let (nodes, name) = table_with_one_node();
-        assert!(nodes.concerns_server(&name, "c1", "die"));
-        assert!(!nodes.concerns_server(&name, "c0", "destroy"));
+        assert!(nodes.record_and_check_server_event(&name, "c1", "die"));
+        assert!(!nodes.record_and_check_server_event(&name, "c0", "destroy"));
         nodes.remove(&name);
-        assert!(!nodes.concerns_server(&name, "c1", "die"));
+        assert!(!nodes.record_and_check_server_event(&name, "c1", "die"));
     }
 
     #[tokio::test]
     async fn job_events_are_not_server_events() {
         let (nodes, name) = table_with_one_node();
-        let ended = nodes.start_job("c1");
-        assert!(!nodes.concerns_server(&name, "c1", "start"));
-        assert!(!nodes.concerns_server(&name, "c1", "die"));
+        let ended = nodes.register_job("c1");
+        assert!(!nodes.record_and_check_server_event(&name, "c1", "start"));
+        assert!(!nodes.record_and_check_server_event(&name, "c1", "die"));
         ended.await.expect("its end is reported");
-        assert!(nodes.concerns_server(&name, "c1", "start"));
-        drop(nodes.start_job("c1"));
-        assert!(!nodes.concerns_server(&name, "c1", "start"));
+        assert!(nodes.record_and_check_server_event(&name, "c1", "start"));
+        drop(nodes.register_job("c1"));
+        assert!(!nodes.record_and_check_server_event(&name, "c1", "start"));
         nodes.forget_cancelled_jobs();
-        assert!(nodes.concerns_server(&name, "c1", "die"));
+        assert!(nodes.record_and_check_server_event(&name, "c1", "die"));
     }
 }

@@ -10,15 +10,15 @@ use tokio_util::sync::CancellationToken;
 use super::archive::{self, Account, ENTRYPOINT, TarArchive};
 use super::connection::Engine;
 use super::container::Container;
-use super::failure::{self, ErrorContext as _, plain, unless_missing};
+use super::failure::{self, ErrorContext as _, none_if_not_found, runtime_error};
 use super::freezer::{self, Freezer};
 use super::image::Image;
-use super::labels::{self, non_empty};
-use super::text::{quoted, safe_lines};
+use super::labels::{self, non_empty_value};
+use super::text::{sanitize_multiline, shell_quote};
 use super::{DockerRuntime, confine, job};
 use crate::runtime::hash::{FNV_BASIS, fnv};
 use crate::runtime::versions::parse_version;
-use crate::runtime::{Owner, ProgressSender, Result, TemplateSpec, account_ids, owner};
+use crate::runtime::{Owner, ProgressSender, Result, TemplateSpec, owner, uid_and_gid_from_passwd};
 
 const OPERATION: &str = "build the template";
 const REMOVAL: &str = "remove the template's container";
@@ -46,7 +46,7 @@ pub(super) struct TemplateImage {
 }
 
 /// Finds or builds the template. Tests whether containers can be frozen if that is unknown.
-pub(super) async fn ensure(
+pub(super) async fn ensure_template_image(
     runtime: &DockerRuntime,
     template: &TemplateSpec,
     progress: &ProgressSender,
@@ -54,7 +54,7 @@ pub(super) async fn ensure(
     let mut found = find_or_build(runtime, template, progress).await?;
     if found.freezer == Freezer::Unknown {
         let (engine, base) = (runtime.engine.clone(), runtime.image.clone());
-        let tried = runtime.tasks.spawn(async move { freezer::no_freezer(&engine, &base).await });
+        let tried = runtime.tasks.spawn(async move { freezer::probe_freeze_refusal(&engine, &base).await });
         match tried.await.failed("test the engine")? {
             Ok(refusal) => found.freezer = refusal.map_or(Freezer::Works, Freezer::Refuses),
             // A lab doesn't fail without an answer: then the first `freeze` shows it.
@@ -77,15 +77,17 @@ async fn find_or_build(
         owner: runtime.owner.clone(),
         template: template.clone(),
         progress: progress.clone(),
-        hash: hash(&runtime.image, template),
+        hash: template_cache_key(&runtime.image, template),
         cancelled: CancellationToken::new(),
     };
     let _cancels = builder.cancelled.clone().drop_guard();
     loop {
-        if let Some(found) = find(&builder.engine.docker, &builder.hash).await? {
+        if let Some(found) = find_template_image(&builder.engine.docker, &builder.hash).await? {
             return Ok(found);
         }
-        if let Some(built) = runtime.tasks.spawn(builder.clone().build_if_first()).await.failed(OPERATION)?? {
+        if let Some(built) =
+            runtime.tasks.spawn(builder.clone().build_unless_already_building()).await.failed(OPERATION)??
+        {
             return Ok(built);
         }
     }
@@ -105,12 +107,14 @@ struct TemplateBuilder {
 
 impl TemplateBuilder {
     /// None if another replab was building the template, or if the caller was cancelled.
-    async fn build_if_first(self) -> Result<Option<TemplateImage>> {
+    async fn build_unless_already_building(self) -> Result<Option<TemplateImage>> {
         let (docker, name) = (&self.engine.docker, format!("replab-template-{}", self.hash));
         let options = CreateContainerOptionsBuilder::new().name(&name).build();
-        let body = confine::offline(&self.base.id, &self.base.volumes, &ENTRYPOINT, &self.owner);
+        let body = confine::offline_container_body(&self.base.id, &self.base.volumes, &ENTRYPOINT, &self.owner);
         let id = match docker.create_container(Some(options), body).await {
-            Err(err) if failure::status(&err) == Some(409) => return self.wait_for_other(&name).await.map(|()| None),
+            Err(err) if failure::http_status(&err) == Some(409) => {
+                return self.wait_for_other_builder(&name).await.map(|()| None);
+            }
             built => built.failed(OPERATION)?.id,
         };
         let container = Container::new(docker, &id, OPERATION);
@@ -120,62 +124,69 @@ impl TemplateBuilder {
     }
 
     /// Waits until another replab's container of that name is gone. Removes it if that replab is dead, or takes too long.
-    async fn wait_for_other(&self, name: &str) -> Result<()> {
-        let (docker, what) = (&self.engine.docker, format!("remove {name}"));
-        let theirs = Container::new(docker, name, &what);
-        if let Ok(Some((Some(id), labels))) = theirs.find().await
-            && labels::owner_of(&labels).is_some_and(|builder| !owner::alive(&builder))
+    async fn wait_for_other_builder(&self, container_name: &str) -> Result<()> {
+        let (docker, what) = (&self.engine.docker, format!("remove {container_name}"));
+        let theirs = Container::new(docker, container_name, &what);
+        if let Ok(Some((Some(id), labels))) = theirs.inspect_id_and_labels().await
+            && labels::owner_of(&labels).is_some_and(|builder| !owner::is_alive(&builder))
         {
             return Container::new(docker, &id, REMOVAL).remove().await;
         }
-        self.report("another replab is building it; waiting");
-        if self.cancelled.run_until_cancelled(theirs.is_removed_within(OTHER_BUILD_TIMEOUT)).await != Some(false) {
+        self.report_progress("another replab is building it; waiting");
+        if self.cancelled.run_until_cancelled(theirs.wait_until_removed(OTHER_BUILD_TIMEOUT)).await != Some(false) {
             return Ok(());
         }
-        let Some((id, labels)) = theirs.find().await? else { return Ok(()) };
-        match id.filter(|_| non_empty(&labels, labels::MAKER).is_some()) {
+        let Some((id, labels)) = theirs.inspect_id_and_labels().await? else { return Ok(()) };
+        match id.filter(|_| non_empty_value(&labels, labels::MAKER).is_some()) {
             Some(id) => Container::new(docker, &id, &what).remove().await,
-            None => Err(plain(what, "another container has this name, and it isn't replab's")),
+            None => Err(runtime_error(what, "another container has this name, and it isn't replab's")),
         }
     }
 
     async fn build(&self, container: &Container) -> Result<TemplateImage> {
         let Container { docker, id, .. } = container;
-        let passwd = archive::read(container, "/etc/passwd").await?.unwrap_or_default();
-        let no_account = || plain(OPERATION, format!("image {} has no user postgres in /etc/passwd", self.base.name));
-        let account = account(&passwd).ok_or_else(no_account)?;
-        self.pack(account)?.upload(container).await?;
-        self.report("initdb, settings and SQL");
+        let passwd = archive::read_container_file(container, "/etc/passwd").await?.unwrap_or_default();
+        let no_account =
+            || runtime_error(OPERATION, format!("image {} has no user postgres in /etc/passwd", self.base.name));
+        let account = postgres_account(&passwd).ok_or_else(no_account)?;
+        self.pack_build_files(account)?.upload(container).await?;
+        self.report_progress("initdb, settings and SQL");
         container.start().await?;
-        let freezer = Freezer::to_store(docker, freezer::refusal(docker, id).await?).await;
-        let code = container.stopped_within(BUILD_TIMEOUT).await?;
-        let output = archive::read(container, job::OUTPUT).await?.unwrap_or_default();
+        let freezer = Freezer::from_probe_result(docker, freezer::freeze_refusal_reason(docker, id).await?).await;
+        let code = container.wait_for_exit_code_within(BUILD_TIMEOUT).await?;
+        let output = archive::read_container_file(container, job::OUTPUT).await?.unwrap_or_default();
         if code != 0 {
-            return Err(plain(OPERATION, format!("exit code {code}: {}", last_lines(&output))));
+            return Err(runtime_error(OPERATION, format!("exit code {code}: {}", last_lines(&output))));
         }
         let (version, _) = output.lines().rev().find_map(parse_version).unwrap_or_default();
-        self.report("saving it as an image");
-        self.commit(id, account, version, &freezer).await
+        self.report_progress("saving it as an image");
+        self.commit_container_as_image(id, account, version, &freezer).await
     }
 
-    fn pack(&self, account: Account) -> Result<TarArchive> {
+    fn pack_build_files(&self, account: Account) -> Result<TarArchive> {
         TarArchive::new(account)
-            .skeleton()?
-            .dir("/replab/make")?
-            .file("/replab/make/conf", &format!("\n{}\n", self.template.conf))?
-            .file("/replab/make/hba", &format!("{}\n", self.template.hba))?
-            .file("/replab/make/sql", &self.template.sql)?
-            .file(job::FILE, &script(&self.template))
+            .add_dirs_and_entrypoint()?
+            .add_dir("/replab/make")?
+            .add_file("/replab/make/conf", &format!("\n{}\n", self.template.conf))?
+            .add_file("/replab/make/hba", &format!("{}\n", self.template.hba))?
+            .add_file("/replab/make/sql", &self.template.sql)?
+            .add_file(job::FILE, &initdb_script(&self.template))
     }
 
-    async fn commit(&self, id: &str, account: Account, version: &str, freezer: &Freezer) -> Result<TemplateImage> {
+    async fn commit_container_as_image(
+        &self,
+        container_id: &str,
+        account: Account,
+        version: &str,
+        freezer: &Freezer,
+    ) -> Result<TemplateImage> {
         let saved_labels = [
             (labels::TEMPLATE, self.hash.clone()),
             (labels::MAKER, String::new()),
             (UID, account.uid.to_string()),
             (GID, account.gid.to_string()),
             (VERSION, version.to_owned()),
-            (NO_FREEZER, freezer.label()),
+            (NO_FREEZER, freezer.to_image_label()),
         ];
         let config = ContainerConfig {
             user: Some(confine::USER.to_owned()),
@@ -186,56 +197,60 @@ impl TemplateBuilder {
         // The labels are given twice, because Podman before version 5 ignores those in the configuration: so also as Dockerfile instructions.
         let changes: Vec<String> = saved_labels.iter().map(|(key, value)| format!("LABEL {key}=\"{value}\"")).collect();
         let options = CommitContainerOptionsBuilder::new()
-            .container(id)
+            .container(container_id)
             .repo("replab/template")
             .tag(&self.hash)
             .pause(false)
             .changes(&changes.join("\n"))
             .build();
-        self.engine.with_timeout(COMMIT_TIMEOUT).commit_container(options, config).await.failed("save the template")?;
-        let found = find(&self.engine.docker, &self.hash).await?;
-        found.ok_or_else(|| plain("save the template", "it was saved, but isn't here"))
+        self.engine
+            .client_with_timeout(COMMIT_TIMEOUT)
+            .commit_container(options, config)
+            .await
+            .failed("save the template")?;
+        let found = find_template_image(&self.engine.docker, &self.hash).await?;
+        found.ok_or_else(|| runtime_error("save the template", "it was saved, but isn't here"))
     }
 
-    fn report(&self, phase: &str) {
+    fn report_progress(&self, phase: &str) {
         // The build continues even if the progress receiver is gone.
         let _ = self.progress.send(format!("building the template: {phase}"));
     }
 }
 
-async fn find(docker: &Docker, hash: &str) -> Result<Option<TemplateImage>> {
+async fn find_template_image(docker: &Docker, hash: &str) -> Result<Option<TemplateImage>> {
     let (what, tag) = ("look for the template", format!("replab/template:{hash}"));
-    let Some(found) = unless_missing(docker.inspect_image(&tag).await, what)? else { return Ok(None) };
+    let Some(found) = none_if_not_found(docker.inspect_image(&tag).await, what)? else { return Ok(None) };
     let labels = found.config.and_then(|config| config.labels).unwrap_or_default();
-    let number = |key| non_empty(&labels, key).and_then(|value| value.parse().ok());
-    let known = non_empty(&labels, labels::TEMPLATE) == Some(hash);
+    let number = |key| non_empty_value(&labels, key).and_then(|value| value.parse().ok());
+    let known = non_empty_value(&labels, labels::TEMPLATE) == Some(hash);
     let (Some(id), Some(uid), Some(gid)) = (found.id.filter(|_| known), number(UID), number(GID)) else {
-        return Err(plain(what, format!("image {tag} isn't replab's")));
+        return Err(runtime_error(what, format!("image {tag} isn't replab's")));
     };
-    let version = non_empty(&labels, VERSION).unwrap_or_default().to_owned();
-    let freezer = Freezer::of_label(non_empty(&labels, NO_FREEZER));
+    let version = non_empty_value(&labels, VERSION).unwrap_or_default().to_owned();
+    let freezer = Freezer::from_image_label(non_empty_value(&labels, NO_FREEZER));
     Ok(Some(TemplateImage { id, account: Account { uid, gid }, version, freezer }))
 }
 
 /// The job that creates the cluster. initdb sets trust, and the template's own `pg_hba.conf` replaces it before any server listens on a network.
-fn script(template: &TemplateSpec) -> String {
+fn initdb_script(template: &TemplateSpec) -> String {
     let call = "initdb -D /replab/data -U postgres -k -E UTF8 --locale=C --no-sync -A trust";
-    let args: String = template.initdb.iter().map(|arg| format!(" {}", quoted(arg))).collect();
+    let args: String = template.initdb.iter().map(|arg| format!(" {}", shell_quote(arg))).collect();
     format!("set -eu\n{call}{args} </dev/null\n{BUILD_SCRIPT}")
 }
 
 fn last_lines(output: &str) -> String {
     let lines: Vec<&str> = output.lines().filter(|line| !line.trim().is_empty()).collect();
-    safe_lines(&lines[lines.len().saturating_sub(4)..].join("\n"))
+    sanitize_multiline(&lines[lines.len().saturating_sub(4)..].join("\n"))
 }
 
-fn account(passwd: &str) -> Option<Account> {
-    account_ids(passwd, "postgres").map(|(uid, gid)| Account { uid, gid })
+fn postgres_account(passwd: &str) -> Option<Account> {
+    uid_and_gid_from_passwd(passwd, "postgres").map(|(uid, gid)| Account { uid, gid })
 }
 
 /// The template's name: it changes with the base image, the settings and the recipe. Each part's length goes before it. A weak hash
 /// is enough: a user who can create images controls the engine anyway.
-fn hash(base: &Image, template: &TemplateSpec) -> String {
+fn template_cache_key(base: &Image, template: &TemplateSpec) -> String {
     let recipe = RECIPE.to_string();
     let mut parts =
         vec![recipe.as_str(), &base.id, BUILD_SCRIPT, NODE_SCRIPT, &template.conf, &template.hba, &template.sql];
@@ -266,28 +281,28 @@ mod tests {
     #[test]
     fn every_part_changes_the_name() {
         let all = [
-            hash(&image("a"), &template(&["--wal-segsize=1"], "x", "y")),
-            hash(&image("b"), &template(&["--wal-segsize=1"], "x", "y")),
-            hash(&image("a"), &template(&[], "x", "y")),
-            hash(&image("a"), &template(&["--wal-segsize=1"], "xy", "")),
-            hash(&image("a"), &template(&["--wal-segsize=1"], "", "xy")),
+            template_cache_key(&image("a"), &template(&["--wal-segsize=1"], "x", "y")),
+            template_cache_key(&image("b"), &template(&["--wal-segsize=1"], "x", "y")),
+            template_cache_key(&image("a"), &template(&[], "x", "y")),
+            template_cache_key(&image("a"), &template(&["--wal-segsize=1"], "xy", "")),
+            template_cache_key(&image("a"), &template(&["--wal-segsize=1"], "", "xy")),
         ];
         for (at, one) in all.iter().enumerate() {
             assert_eq!(one.len(), 32);
             assert!(!all[at + 1..].contains(one), "{all:?}");
         }
-        assert_eq!(all[0], hash(&image("a"), &template(&["--wal-segsize=1"], "x", "y")));
+        assert_eq!(all[0], template_cache_key(&image("a"), &template(&["--wal-segsize=1"], "x", "y")));
     }
 
     #[test]
     fn the_account_is_read() {
         let passwd = "root:x:0:0:root:/root:/bin/bash\npostgres:x:70:71:PostgreSQL:/var/lib/postgresql:/bin/sh\n";
-        assert_eq!(account(passwd), Some(Account { uid: 70, gid: 71 }));
-        assert_eq!(account("root:x:0:0::/:/bin/sh"), None);
+        assert_eq!(postgres_account(passwd), Some(Account { uid: 70, gid: 71 }));
+        assert_eq!(postgres_account("root:x:0:0::/:/bin/sh"), None);
     }
 
     #[test]
     fn initdb_arguments_are_quoted() {
-        assert!(script(&template(&["a b'; rm"], "", "")).contains(r"'a b'\''; rm'"));
+        assert!(initdb_script(&template(&["a b'; rm"], "", "")).contains(r"'a b'\''; rm'"));
     }
 }

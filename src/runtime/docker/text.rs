@@ -1,14 +1,14 @@
 //! Makes text from servers and engines safe for a terminal, and quotes it for a shell.
 
-pub(super) use crate::model::basics::text::safe_text;
+pub(super) use crate::model::basics::text::escape_control_chars;
 
 /// Makes text safe for a terminal, but keeps its line breaks.
-pub(super) fn safe_lines(text: &str) -> String {
-    crate::model::basics::text::safe_lines(text).join("\n")
+pub(super) fn sanitize_multiline(text: &str) -> String {
+    crate::model::basics::text::escape_each_line(text).join("\n")
 }
 
 /// Quotes text as one word for a shell.
-pub(super) fn quoted(text: &str) -> String {
+pub(super) fn shell_quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
@@ -18,6 +18,6 @@ mod tests {
 
     #[test]
     fn line_breaks_stay() {
-        assert_eq!(safe_lines("a\x07\nb\tc\n"), "a\\u{7}\nb c");
+        assert_eq!(sanitize_multiline("a\x07\nb\tc\n"), "a\\u{7}\nb c");
     }
 }

@@ -20,8 +20,10 @@ pub(super) struct TunnelListener {
 impl TunnelListener {
     pub(super) fn new(helper: RelayHelper) -> io::Result<Self> {
         let (target, targets) = watch::channel(Some(DialTarget::Down));
-        let relay =
-            Relay::at(ListenAddress::at(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).close_when_down(), targets)?;
+        let relay = Relay::listen_at(
+            ListenAddress::on_loopback(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).close_when_down(),
+            targets,
+        )?;
         Ok(Self { helper, relay, target })
     }
 
@@ -30,7 +32,7 @@ impl TunnelListener {
     }
 
     /// Sets the node's address; None if it is down, because another container may get its address.
-    pub(super) fn point_to(&self, node: Option<IpAddr>) {
+    pub(super) fn set_target_address(&self, node: Option<IpAddr>) {
         let at = |ip| self.helper.dial_target(SocketAddr::new(ip, PORT));
         let to = Some(node.map_or(DialTarget::Down, at));
         self.target.send_if_modified(|target| std::mem::replace(target, to) != *target);

@@ -14,7 +14,7 @@ use super::confine::SERVER_LIMITS;
 use super::container::Container;
 use super::logs::LogFollower;
 use super::table::NodeTable;
-use super::text::safe_text;
+use super::text::escape_control_chars;
 use super::{failure, labels, listing};
 use crate::model::NodeName;
 use crate::model::nodes::sample::NodeState;
@@ -53,7 +53,7 @@ struct StreamFailure {
 
 impl EngineWatch {
     pub(super) fn new(docker: Docker, lab: &str, nodes: NodeTable, events: EventSender) -> Self {
-        let label = labels::with_lab(lab);
+        let label = labels::lab_label_selector(lab);
         Self { docker, label, nodes, events, followers: HashMap::new(), up: HashSet::new(), missed: HashSet::new() }
     }
 
@@ -62,23 +62,23 @@ impl EngineWatch {
         let mut since = Timestamp::now();
         let mut retry = ticker(RETRY_INTERVAL);
         loop {
-            let broken = self.listen(since).await;
+            let broken = self.handle_events_until_failure(since).await;
             self.nodes.forget_cancelled_jobs();
             // An event stream may end although the engine answers, so check that first. After a lost ping there is nothing to check.
             let mut is_reported = broken.is_lost;
             if is_reported {
-                self.report_lost(&broken.why, "a ping got no answer").await;
+                self.report_engine_unreachable(&broken.why, "a ping got no answer").await;
             }
             let states = loop {
                 retry.tick().await;
-                match self.timed_node_states().await {
+                match self.engine_time_and_node_states().await {
                     Ok((at, states)) => {
                         since = at;
                         break states;
                     }
                     Err(why) if is_reported => tracing::debug!(why, "the engine is still unreachable"),
                     Err(why) => {
-                        self.report_lost(&broken.why, &why).await;
+                        self.report_engine_unreachable(&broken.why, &why).await;
                         is_reported = true;
                     }
                 }
@@ -92,8 +92,8 @@ impl EngineWatch {
         }
     }
 
-    async fn listen(&mut self, since: Timestamp) -> StreamFailure {
-        let mut filters = labels::filter(&self.label);
+    async fn handle_events_until_failure(&mut self, since: Timestamp) -> StreamFailure {
+        let mut filters = labels::label_filter(&self.label);
         filters.insert("type".to_owned(), vec!["container".to_owned()]);
         filters.insert("event".to_owned(), ACTIONS.map(str::to_owned).to_vec());
         let since = format!("{}.{:09}", since.as_second(), since.subsec_nanosecond());
@@ -108,16 +108,16 @@ impl EngineWatch {
                 why = &mut pings => return StreamFailure { why, is_lost: true },
                 event = events.next() => match event {
                     Some(Ok(event)) => self.handle_event(event).await,
-                    Some(Err(err)) => return StreamFailure { why: safe_text(&failure::reason(&err)), is_lost: false },
+                    Some(Err(err)) => return StreamFailure { why: escape_control_chars(&failure::engine_error_message(&err)), is_lost: false },
                     None => return StreamFailure { why: "the engine ended its stream of events".to_owned(), is_lost: false },
                 },
-                _ = counts.tick() => self.report_missed_ends().await,
+                _ = counts.tick() => self.report_missed_exits().await,
             }
         }
     }
 
     /// Reports containers that ended without an event. Two lists in a row must show it, because the event may just be late.
-    async fn report_missed_ends(&mut self) {
+    async fn report_missed_exits(&mut self) {
         // The ping reports an engine that doesn't answer.
         let Ok(Ok(states)) = timeout(PING_TIMEOUT, self.node_states()).await else { return };
         let ended = |(_, id, state): &(_, String, _)| matches!(state, NodeState::Exited(_)) && self.up.contains(id);
@@ -144,37 +144,37 @@ impl EngineWatch {
         if action == "destroy" || action == "remove" {
             self.followers.remove(&id);
         }
-        if self.nodes.concerns_server(&name, &id, &action) {
+        if self.nodes.record_and_check_server_event(&name, &id, &action) {
             self.report_state(&name, &id, state).await;
         }
     }
 
-    async fn report_state(&mut self, name: &NodeName, id: &str, state: NodeState) {
-        let container = || Container::new(&self.docker, id, "watch a node");
-        self.missed.remove(id);
+    async fn report_state(&mut self, name: &NodeName, container_id: &str, state: NodeState) {
+        let container = || Container::new(&self.docker, container_id, "watch a node");
+        self.missed.remove(container_id);
         if matches!(state, NodeState::Running | NodeState::Frozen) {
             let follower = || LogFollower::new(container(), name.clone(), self.events.clone());
-            self.followers.entry(id.to_owned()).or_insert_with(follower).resume();
-            self.up.insert(id.to_owned());
+            self.followers.entry(container_id.to_owned()).or_insert_with(follower).resume();
+            self.up.insert(container_id.to_owned());
         } else {
-            self.up.remove(id);
+            self.up.remove(container_id);
         }
         // The node's tunnel leads to its container, or nowhere, whichever program started or stopped that.
         match (self.nodes.get(name).and_then(|node| node.tunnel), &state) {
             // The ping reports an engine that doesn't answer.
             (Some(tunnel), NodeState::Running) => {
                 if let Ok(Ok(address)) = timeout(PING_TIMEOUT, container().address(None)).await {
-                    tunnel.point_to(Some(address));
+                    tunnel.set_target_address(Some(address));
                 }
             }
-            (Some(tunnel), NodeState::Exited(_)) => tunnel.point_to(None),
+            (Some(tunnel), NodeState::Exited(_)) => tunnel.set_target_address(None),
             _ => {}
         }
-        self.events.state(name, state).await;
+        self.events.send_state(name, state).await;
     }
 
     /// The time on the engine's clock and the states of all nodes, after the event stream broke.
-    async fn timed_node_states(&self) -> Result<(Timestamp, Vec<(NodeName, String, NodeState)>), String> {
+    async fn engine_time_and_node_states(&self) -> Result<(Timestamp, Vec<(NodeName, String, NodeState)>), String> {
         ping(&self.docker).await?;
         let started = engine_time(&self.docker).await;
         Ok((started, self.node_states().await?))
@@ -183,18 +183,18 @@ impl EngineWatch {
     /// The current states of all nodes. The ping before notices a lost engine faster than the list, which may take long.
     async fn node_states(&self) -> Result<Vec<(NodeName, String, NodeState)>, String> {
         ping(&self.docker).await?;
-        let listed = timeout(LIST_TIMEOUT, listing::containers(&self.docker, &self.label)).await;
+        let listed = timeout(LIST_TIMEOUT, listing::list_containers(&self.docker, &self.label)).await;
         let listed = listed.map_err(|_| "the engine doesn't list its containers in time".to_owned())?;
-        let listed = listed.map_err(|err| failure::reason(&err))?;
+        let listed = listed.map_err(|err| failure::engine_error_message(&err))?;
         // The state of a kept container says nothing about its server.
-        let worked_on = |name: &NodeName| self.nodes.kept(name).is_some_and(|kept| !kept.is_serving());
-        let known = listed.into_iter().filter_map(read_summary).filter(|(name, ..)| !worked_on(name));
-        Ok(known.filter(|(name, id, _)| self.nodes.concerns_server(name, id, "list")).collect())
+        let worked_on = |name: &NodeName| self.nodes.kept_container(name).is_some_and(|kept| !kept.is_server_running());
+        let known = listed.into_iter().filter_map(node_state_from_summary).filter(|(name, ..)| !worked_on(name));
+        Ok(known.filter(|(name, id, _)| self.nodes.record_and_check_server_event(name, id, "list")).collect())
     }
 
-    async fn report_lost(&self, broken: &str, why: &str) {
-        tracing::warn!(broken, why, "the engine is unreachable");
-        self.events.send(RuntimeEvent::Engine(Some(broken.to_owned()))).await;
+    async fn report_engine_unreachable(&self, stream_error: &str, why: &str) {
+        tracing::warn!(stream_error, why, "the engine is unreachable");
+        self.events.send(RuntimeEvent::Engine(Some(stream_error.to_owned()))).await;
     }
 }
 
@@ -224,7 +224,7 @@ async fn ping_until_lost(docker: Docker) -> String {
 async fn ping(docker: &Docker) -> Result<(), String> {
     match timeout(PING_TIMEOUT, docker.ping()).await {
         Ok(Ok(_)) => Ok(()),
-        Ok(Err(err)) => Err(safe_text(&failure::reason(&err))),
+        Ok(Err(err)) => Err(escape_control_chars(&failure::engine_error_message(&err))),
         Err(_) => Err("the engine doesn't answer".to_owned()),
     }
 }
@@ -239,19 +239,19 @@ fn state_after(action: &str, attributes: &HashMap<String, String>) -> Option<Nod
     }
 }
 
-fn read_summary(found: ContainerSummary) -> Option<(NodeName, String, NodeState)> {
+fn node_state_from_summary(found: ContainerSummary) -> Option<(NodeName, String, NodeState)> {
     let name = found.labels?.get(labels::NODE)?.parse().ok()?;
     let state = match found.state? {
         ContainerSummaryStateEnum::CREATED => NodeState::Created,
         ContainerSummaryStateEnum::RUNNING | ContainerSummaryStateEnum::STOPPING => NodeState::Running,
         ContainerSummaryStateEnum::PAUSED => NodeState::Frozen,
-        _ => NodeState::Exited(exit_code(&found.status.unwrap_or_default())),
+        _ => NodeState::Exited(parse_exit_code(&found.status.unwrap_or_default())),
     };
     Some((name, found.id?, state))
 }
 
 /// Parses the code in "Exited (137) 3 seconds ago".
-fn exit_code(status: &str) -> Option<i64> {
+fn parse_exit_code(status: &str) -> Option<i64> {
     status.split_once('(')?.1.split_once(')')?.0.parse().ok()
 }
 
@@ -285,7 +285,7 @@ mod tests {
             status: Some(status.into()),
             ..ContainerSummary::default()
         };
-        let state_of = |state, status| read_summary(found(state, status)).map(|(_, _, state)| state);
+        let state_of = |state, status| node_state_from_summary(found(state, status)).map(|(_, _, state)| state);
         assert_eq!(state_of(ContainerSummaryStateEnum::PAUSED, "Up 3 seconds (Paused)"), Some(NodeState::Frozen));
         let exited = state_of(ContainerSummaryStateEnum::EXITED, "Exited (137) 3 seconds ago");
         assert_eq!(exited, Some(NodeState::Exited(Some(137))));

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::directories::{self, LabFile, TEMPLATE_FILE, UNFINISHED_PREFIX};
-use super::{ProcessErrorContext, failed, fetch, template, tree};
-use crate::runtime::{Dirs, Leftover, Result, entries, owner};
+use super::{ProcessErrorContext, fetch, runtime_error, template, tree};
+use crate::runtime::{Dirs, Leftover, Result, dir_entry_paths, owner};
 
 /// The directory of a lab whose servers still run.
 const TREE: &str = "process tree";
@@ -16,33 +16,33 @@ const TEMPLATE: &str = "template";
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Everything that labs with these directories have or left, running or not; templates too.
-pub fn leftovers(dirs: &Dirs) -> Vec<Leftover> {
+pub fn list_leftovers(dirs: &Dirs) -> Vec<Leftover> {
     let mut found = Vec::new();
-    for dirs in directories::candidates(dirs) {
-        found.extend(sorted_entries(&directories::labs(&dirs)).iter().filter_map(|dir| lab(dir)));
-        found.extend(fetch::leftovers(&dirs));
-        let templates = sorted_entries(&directories::templates(&dirs));
-        let (unfinished, finished): (Vec<_>, Vec<_>) = templates.iter().partition(|dir| is_unfinished(dir));
-        found.extend(unfinished.into_iter().filter_map(|dir| lab(dir)));
-        found.extend(finished.into_iter().filter_map(|dir| finished_template(dir)));
+    for dirs in directories::possibly_used_dirs(dirs) {
+        found.extend(sorted_entries(&directories::labs_dir(&dirs)).iter().filter_map(|dir| leftover_for_lab_dir(dir)));
+        found.extend(fetch::list_installations(&dirs));
+        let templates = sorted_entries(&directories::templates_dir(&dirs));
+        let (unfinished, finished): (Vec<_>, Vec<_>) = templates.iter().partition(|dir| is_unfinished_template(dir));
+        found.extend(unfinished.into_iter().filter_map(|dir| leftover_for_lab_dir(dir)));
+        found.extend(finished.into_iter().filter_map(|dir| leftover_for_template(dir)));
     }
     found
 }
 
 fn sorted_entries(dir: &Path) -> Vec<PathBuf> {
-    let mut found: Vec<PathBuf> = entries(dir).collect();
+    let mut found: Vec<PathBuf> = dir_entry_paths(dir).collect();
     found.sort();
     found
 }
 
-fn is_unfinished(dir: &Path) -> bool {
+fn is_unfinished_template(dir: &Path) -> bool {
     dir.file_name().is_some_and(|name| name.to_string_lossy().starts_with(UNFINISHED_PREFIX))
 }
 
-fn lab(dir: &Path) -> Option<Leftover> {
+fn leftover_for_lab_dir(dir: &Path) -> Option<Leftover> {
     let file = LabFile::read(dir)?;
-    let servers = data_dirs(dir).iter().filter(|data| !tree::of(data).is_empty()).count();
-    let what = if is_unfinished(dir) { "unfinished template of lab" } else { "lab" };
+    let servers = data_dirs(dir).iter().filter(|data| !tree::processes_in_data_dir(data).is_empty()).count();
+    let what = if is_unfinished_template(dir) { "unfinished template of lab" } else { "lab" };
     let name = match servers {
         0 => format!("{what} {}", file.owner.lab),
         1 => format!("{what} {} with 1 running server", file.owner.lab),
@@ -51,14 +51,18 @@ fn lab(dir: &Path) -> Option<Leftover> {
     Some(file.into_leftover(if servers > 0 { TREE } else { FOLDER }, name))
 }
 
-fn finished_template(dir: &Path) -> Option<Leftover> {
-    Some(Leftover::cached(TEMPLATE, dir.to_string_lossy().into_owned(), template::name_of(dir)?))
+fn leftover_for_template(dir: &Path) -> Option<Leftover> {
+    Some(Leftover::shared_cache_entry(
+        TEMPLATE,
+        dir.to_string_lossy().into_owned(),
+        template::describe_cached_template(dir)?,
+    ))
 }
 
 /// Every data directory in a lab's directory: those of nodes, of the trash, or of an unfinished template.
-fn data_dirs(lab: &Path) -> Vec<PathBuf> {
-    let nodes = ["nodes", "trash"].into_iter().flat_map(|part| sorted_entries(&lab.join(part)));
-    nodes.chain([lab.to_owned()]).map(|node| node.join("data")).filter(|data| data.is_dir()).collect()
+fn data_dirs(lab_dir: &Path) -> Vec<PathBuf> {
+    let nodes = ["nodes", "trash"].into_iter().flat_map(|part| sorted_entries(&lab_dir.join(part)));
+    nodes.chain([lab_dir.to_owned()]).map(|node| node.join("data")).filter(|data| data.is_dir()).collect()
 }
 
 /// Removes a leftover after checking it again: it must still be as listed, with the same owner, and an owner that was gone must not run.
@@ -74,25 +78,25 @@ pub fn remove(leftover: &Leftover) -> Result<()> {
     if leftover.kind == TEMPLATE {
         return remove_template(dir, what);
     }
-    let now =
-        LabFile::read(dir).ok_or_else(|| failed(&what, "it isn't a replab directory, or belongs to another user"))?;
+    let now = LabFile::read(dir)
+        .ok_or_else(|| runtime_error(&what, "it isn't a replab directory, or belongs to another user"))?;
     if Some(&now.owner) != leftover.owner.as_ref() {
-        return Err(failed(what, "it belongs to another lab by now").with_hint("list again"));
+        return Err(runtime_error(what, "it belongs to another lab by now").with_hint("list again"));
     }
-    if owner::alive(&now.owner) && !leftover.alive {
-        return Err(failed(what, "its owner is still running").with_hint("quit that replab first"));
+    if owner::is_alive(&now.owner) && !leftover.alive {
+        return Err(runtime_error(what, "its owner is still running").with_hint("quit that replab first"));
     }
-    if fetch::is_in_progress(dir) {
-        return Err(failed(what, "a package client still writes there").with_hint("try again when it has ended"));
+    if fetch::is_download_in_progress(dir) {
+        return Err(runtime_error(what, "a package client still writes there").with_hint("try again when it has ended"));
     }
     remove_lab_dir(dir)
 }
 
-fn remove_template(dir: &Path, what: String) -> Result<()> {
-    if template::name_of(dir).is_none() {
-        return Err(failed(what, "it isn't a replab template, or belongs to another user"));
+fn remove_template(dir: &Path, operation: String) -> Result<()> {
+    if template::describe_cached_template(dir).is_none() {
+        return Err(runtime_error(operation, "it isn't a replab template, or belongs to another user"));
     }
-    directories::remove_cached(dir, TEMPLATE_FILE).failed(what)
+    directories::remove_cache_entry(dir, TEMPLATE_FILE).failed(operation)
 }
 
 /// Kills the processes in a lab's directory and removes it; succeeds if it is gone.
@@ -102,13 +106,13 @@ pub fn remove_lab_dir(lab: &Path) -> Result<()> {
         return Ok(());
     }
     if LabFile::read(lab).is_none() {
-        return Err(failed(what, "it has no lab.json of ours"));
+        return Err(runtime_error(what, "it has no lab.json of ours"));
     }
     for data in data_dirs(lab) {
-        if !tree::kill(&data, KILL_TIMEOUT) {
-            return Err(failed(what, format!("processes in {} are still there", data.display())));
+        if !tree::try_kill_all(&data, KILL_TIMEOUT) {
+            return Err(runtime_error(what, format!("processes in {} are still there", data.display())));
         }
         tree::release_shared_memory(&data);
     }
-    directories::remove_busy_lab(lab).failed(what)
+    directories::remove_lab_still_in_use(lab).failed(what)
 }

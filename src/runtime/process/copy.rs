@@ -83,7 +83,7 @@ mod tests {
         fs::create_dir_all(from.join("base/1")).expect("created");
         fs::write(from.join("base/1/112"), vec![7; 20_000]).expect("written");
         fs::write(from.join("postmaster.pid"), "1").expect("written");
-        let copied = copy_tree(&from, &to, &OsUser::pick().expect("an account")).expect("copied");
+        let copied = copy_tree(&from, &to, &OsUser::current_or_unprivileged().expect("an account")).expect("copied");
         assert_eq!(copied, DirSize { files: 1, bytes: 20_000 });
         assert_eq!(size_of(&to).expect("counted"), DirSize { files: 1, bytes: 20_000 });
         fs::write(to.join("base/1/112"), "changed").expect("written");

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::os_user::OsUser;
-use super::{ProcessErrorContext, failed};
+use super::{ProcessErrorContext, runtime_error};
 use crate::model::NodeName;
 use crate::runtime::{Dirs, Leftover, NodePath, Owner, Result, is_own_dir, owner};
 
@@ -46,18 +46,18 @@ impl LabFile {
 
     /// Reads `lab.json`; None unless it was written for this very directory, which must be a real one that belongs to this user.
     pub fn read(dir: &Path) -> Option<Self> {
-        read_marker(dir, LAB_FILE).filter(|file: &Self| file.dir == dir)
+        read_json_in_own_dir(dir, LAB_FILE).filter(|file: &Self| file.dir == dir)
     }
 
     /// The directory as an entry in the list of `clean`.
     pub fn into_leftover(self, kind: &str, name: String) -> Leftover {
         let id = self.dir.to_string_lossy().into_owned();
-        Leftover { kind: kind.to_owned(), id, name, alive: owner::alive(&self.owner), owner: Some(self.owner) }
+        Leftover { kind: kind.to_owned(), id, name, alive: owner::is_alive(&self.owner), owner: Some(self.owner) }
     }
 }
 
 /// Reads the JSON file that marks a directory as replab's; None unless the directory is a real one that belongs to this user.
-pub fn read_marker<T: DeserializeOwned>(dir: &Path, file: &str) -> Option<T> {
+pub fn read_json_in_own_dir<T: DeserializeOwned>(dir: &Path, file: &str) -> Option<T> {
     if !is_own_dir(dir) {
         return None;
     }
@@ -75,7 +75,7 @@ pub struct NodeDirs {
 
 impl NodeDirs {
     /// The directories of a node in this lab's directory.
-    pub fn below(lab: &Path, node: &NodeName) -> Self {
+    pub fn in_lab_dir(lab: &Path, node: &NodeName) -> Self {
         let root = lab.join("nodes").join(node.as_str());
         Self { data: root.join("data"), private: root.join("private"), root }
     }
@@ -83,23 +83,23 @@ impl NodeDirs {
     /// The real path of a node's file; None if the name would escape the directory.
     pub fn resolve(&self, resolve: &NodePath) -> Option<PathBuf> {
         let dir = if matches!(resolve, NodePath::Data(_)) { &self.data } else { &self.private };
-        resolve.is_inside().then(|| dir.join(resolve.name()))
+        resolve.stays_inside_its_dir().then(|| dir.join(resolve.name()))
     }
 
     /// Replaces `{data}` and `{private}` by the paths.
-    pub fn fill_in(&self, text: &str) -> String {
+    pub fn expand_dir_placeholders(&self, text: &str) -> String {
         text.replace("{data}", &self.data.to_string_lossy()).replace("{private}", &self.private.to_string_lossy())
     }
 }
 
 /// Chooses and creates the directories: those requested, or one in /var/tmp if the servers' user can't reach them.
-pub fn choose(requested: &Dirs, account: &OsUser) -> Result<Dirs> {
+pub fn choose_and_create_dirs(requested: &Dirs, account: &OsUser) -> Result<Dirs> {
     let dirs = Dirs {
-        cache: reachable(&requested.cache, account, "cache")?,
-        state: reachable(&requested.state, account, "state")?,
+        cache: create_reachable_dir(&requested.cache, account, "cache")?,
+        state: create_reachable_dir(&requested.state, account, "state")?,
     };
-    for dir in [templates(&dirs), labs(&dirs)] {
-        create_dirs(&dir, account.open_mode()).failed(format!("create {}", dir.display()))?;
+    for dir in [templates_dir(&dirs), labs_dir(&dirs)] {
+        create_dirs(&dir, account.parent_dir_mode()).failed(format!("create {}", dir.display()))?;
         set_topdir_flag(&dir);
     }
     Ok(dirs)
@@ -122,50 +122,50 @@ fn set_topdir_flag(dir: &Path) {
 fn set_topdir_flag(_dir: &Path) {}
 
 /// All directories that earlier runs with the same request may have used.
-pub fn candidates(requested: &Dirs) -> Vec<Dirs> {
-    let mut found = vec![Dirs { cache: resolved(&requested.cache), state: resolved(&requested.state) }];
-    if geteuid().is_root() && is_own_dir(&fallback()) {
-        found.push(Dirs { cache: fallback().join("cache"), state: fallback().join("state") });
+pub fn possibly_used_dirs(requested: &Dirs) -> Vec<Dirs> {
+    let mut found = vec![Dirs { cache: resolve_symlinks(&requested.cache), state: resolve_symlinks(&requested.state) }];
+    if geteuid().is_root() && is_own_dir(&fallback_dir()) {
+        found.push(Dirs { cache: fallback_dir().join("cache"), state: fallback_dir().join("state") });
     }
     found
 }
 
-pub fn templates(dirs: &Dirs) -> PathBuf {
+pub fn templates_dir(dirs: &Dirs) -> PathBuf {
     dirs.cache.join("templates")
 }
 
-pub fn labs(dirs: &Dirs) -> PathBuf {
+pub fn labs_dir(dirs: &Dirs) -> PathBuf {
     dirs.state.join("labs")
 }
 
-fn fallback() -> PathBuf {
+fn fallback_dir() -> PathBuf {
     PathBuf::from(format!("/var/tmp/replab-{}", geteuid().as_raw()))
 }
 
 /// The path without links, as far as it exists.
-fn resolved(path: &Path) -> PathBuf {
+fn resolve_symlinks(path: &Path) -> PathBuf {
     fs::canonicalize(path).unwrap_or_else(|_| path.to_owned())
 }
 
-fn reachable(requested: &Path, account: &OsUser, part: &str) -> Result<PathBuf> {
+fn create_reachable_dir(requested: &Path, account: &OsUser, fallback_subdir: &str) -> Result<PathBuf> {
     let requested = std::path::absolute(requested).failed(format!("create {}", requested.display()))?;
-    if !account.drops_privileges() || entry_allowed(&requested, account).unwrap_or(false) {
-        create_dirs(&requested, account.open_mode()).failed(format!("create {}", requested.display()))?;
-        return Ok(resolved(&requested));
+    if !account.drops_privileges() || can_traverse_path(&requested, account).unwrap_or(false) {
+        create_dirs(&requested, account.parent_dir_mode()).failed(format!("create {}", requested.display()))?;
+        return Ok(resolve_symlinks(&requested));
     }
-    let own = fallback();
+    let own = fallback_dir();
     create_dirs(&own, 0o711).failed(format!("create {}", own.display()))?;
     if !is_own_dir(&own) {
         let why = "it is a link, or belongs to or can be written by another user";
         let hint = "inspect it, and remove it if it isn't needed";
-        return Err(failed(format!("use {}", own.display()), why).with_hint(hint));
+        return Err(runtime_error(format!("use {}", own.display()), why).with_hint(hint));
     }
-    create_dirs(&own.join(part), 0o711).failed(format!("create {}", own.display()))?;
-    Ok(own.join(part))
+    create_dirs(&own.join(fallback_subdir), 0o711).failed(format!("create {}", own.display()))?;
+    Ok(own.join(fallback_subdir))
 }
 
 /// Whether the account may enter every existing directory of the path; missing ones will be made open to it.
-fn entry_allowed(path: &Path, account: &OsUser) -> io::Result<bool> {
+fn can_traverse_path(path: &Path, account: &OsUser) -> io::Result<bool> {
     let existing = path.ancestors().find(|one| one.exists()).unwrap_or(Path::new("/"));
     for dir in fs::canonicalize(existing)?.ancestors() {
         if !account.may_enter(dir)? {
@@ -231,7 +231,7 @@ pub fn remove_lab(dir: &Path) -> io::Result<()> {
 }
 
 /// Removes a lab's directory while other threads still use it: one may empty the trash, and an abandoned copy continues until its target is gone.
-pub fn remove_busy_lab(lab: &Path) -> io::Result<()> {
+pub fn remove_lab_still_in_use(lab: &Path) -> io::Result<()> {
     let end = Instant::now() + BUSY_TIMEOUT;
     loop {
         match remove_lab(lab) {
@@ -243,8 +243,8 @@ pub fn remove_busy_lab(lab: &Path) -> io::Result<()> {
 }
 
 /// Removes a template or an installation. Its marker file goes first, in one step, so that no lab uses half of it.
-pub fn remove_cached(dir: &Path, marker: &str) -> io::Result<()> {
-    fs::remove_file(dir.join(marker))?;
+pub fn remove_cache_entry(dir: &Path, manifest_file_name: &str) -> io::Result<()> {
+    fs::remove_file(dir.join(manifest_file_name))?;
     remove_tree(dir)
 }
 
@@ -261,11 +261,11 @@ pub fn ignore_not_found(removal: io::Result<()>) -> io::Result<()> {
 }
 
 /// Replaces a path with `new`, moving its previous contents to `old`. On failure nothing changes.
-pub fn replace_dir(new: &Path, target: &Path, old: &Path) -> io::Result<()> {
-    fs::rename(target, old)?;
+pub fn replace_dir(new: &Path, target: &Path, move_old_to: &Path) -> io::Result<()> {
+    fs::rename(target, move_old_to)?;
     fs::rename(new, target).inspect_err(|_| {
-        if let Err(error) = fs::rename(old, target) {
-            tracing::warn!(%error, old = %old.display(), "the previous directory can't be restored");
+        if let Err(error) = fs::rename(move_old_to, target) {
+            tracing::warn!(%error, old = %move_old_to.display(), "the previous directory can't be restored");
         }
     })
 }
@@ -289,13 +289,13 @@ mod tests {
 
     #[test]
     fn node_path_cannot_escape_its_directory() {
-        let node = NodeDirs::below(Path::new("/lab"), &"s1".parse().expect("a name"));
+        let node = NodeDirs::in_lab_dir(Path::new("/lab"), &"s1".parse().expect("a name"));
         let data = |name: &str| node.resolve(&NodePath::Data(name.to_owned()));
         assert_eq!(data("conf.d/a.conf"), Some(PathBuf::from("/lab/nodes/s1/data/conf.d/a.conf")));
         for name in ["", "/etc/passwd", "../private/passfile", "a//b", "."] {
             assert_eq!(data(name), None, "{name}");
         }
-        assert_eq!(node.fill_in("-D{data}"), "-D/lab/nodes/s1/data");
+        assert_eq!(node.expand_dir_placeholders("-D{data}"), "-D/lab/nodes/s1/data");
     }
 
     #[test]
@@ -305,7 +305,7 @@ mod tests {
         for dir in [&here, &copy] {
             create_dir(dir, 0o700).expect("created");
         }
-        LabFile::write(&owner::current("00000000"), &here).expect("written");
+        LabFile::write(&owner::this_process_as_owner("00000000"), &here).expect("written");
         fs::copy(here.join(LAB_FILE), copy.join(LAB_FILE)).expect("copied");
         assert!(LabFile::read(&here).is_some());
         assert_eq!(LabFile::read(&copy), None);
@@ -315,12 +315,12 @@ mod tests {
 
     #[test]
     fn inaccessible_ancestor_is_detected() {
-        let account = OsUser::pick().expect("an account");
+        let account = OsUser::current_or_unprivileged().expect("an account");
         let dir = tempfile::tempdir().expect("a directory");
         let below = dir.path().join("not/there/yet");
         for (mode, open) in [(0o711, true), (0o700, !account.drops_privileges())] {
             fs::set_permissions(dir.path(), Permissions::from_mode(mode)).expect("set");
-            assert_eq!(entry_allowed(&below, &account).expect("looked at"), open, "{mode:o}");
+            assert_eq!(can_traverse_path(&below, &account).expect("looked at"), open, "{mode:o}");
         }
     }
 

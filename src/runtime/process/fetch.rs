@@ -17,9 +17,9 @@ use tokio::time::{sleep, timeout};
 use super::copy::size_of;
 use super::directories::{self, LAB_FILE, LabFile};
 use super::os_user::OsUser;
-use super::{ProcessErrorContext, Programs, failed};
+use super::{ProcessErrorContext, Programs, runtime_error};
 use crate::runtime::versions::VersionRequirement;
-use crate::runtime::{Dirs, Leftover, Owner, ProgressSender, Result, entries, free_bytes};
+use crate::runtime::{Dirs, Leftover, Owner, ProgressSender, Result, dir_entry_paths, free_bytes};
 
 mod clients;
 
@@ -43,49 +43,53 @@ struct ProgramsFile {
 }
 
 /// The newest programs with an accepted version that were fetched earlier.
-pub fn fetched(dirs: &Dirs, wanted: VersionRequirement) -> Option<Programs> {
-    let directories = directories::candidates(dirs).into_iter().flat_map(|dirs| subdirs(&installations(&dirs)));
-    let found = directories.filter_map(|dir| Programs::find(Some(&dir.join(read(&dir)?.dir)), wanted).ok());
+pub fn find_downloaded_postgres(dirs: &Dirs, wanted: VersionRequirement) -> Option<Programs> {
+    let directories =
+        directories::possibly_used_dirs(dirs).into_iter().flat_map(|dirs| subdirs(&installations_dir(&dirs)));
+    let found =
+        directories.filter_map(|dir| Programs::find(Some(&dir.join(read_programs_file(&dir)?.dir)), wanted).ok());
     found.max_by_key(Programs::major)
 }
 
 /// Lets the client fetch PostgreSQL. If several replabs need it, one fetches and the others wait.
-pub async fn fetch(
+pub async fn download_postgres(
     client: &PackageClient,
     dirs: &Dirs,
     owner: &Owner,
     wanted: VersionRequirement,
     progress: &ProgressSender,
 ) -> Result<Programs> {
-    if client.changes_system() {
+    if client.installs_system_wide() {
         drop(progress.send(format!("{} installs PostgreSQL", client.name)));
-        return client.install(wanted).await;
+        return client.install_with_homebrew(wanted).await;
     }
-    let account = OsUser::pick()?;
-    let (parent, mode) = (installations(&directories::choose(dirs, &account)?), account.open_mode());
+    let account = OsUser::current_or_unprivileged()?;
+    let (parent, mode) =
+        (installations_dir(&directories::choose_and_create_dirs(dirs, &account)?), account.parent_dir_mode());
     directories::create_dirs(&parent, mode).failed(format!("create {}", parent.display()))?;
     let held_lock = wait_for_lock(&parent, progress).await?;
-    remove_unfinished(&parent)?;
-    if let Some(found) = fetched(dirs, wanted) {
+    remove_unfinished_downloads(&parent)?;
+    if let Some(found) = find_downloaded_postgres(dirs, wanted) {
         return Ok(found);
     }
     if free_bytes(&parent).is_ok_and(|free| free < REQUIRED_BYTES) {
         let why = format!("less than {} MB are free at {}", REQUIRED_BYTES / 1_000_000, parent.display());
-        return Err(
-            failed(OPERATION, why).with_hint("free some disk space, or choose another directory: XDG_CACHE_HOME=DIR")
-        );
+        return Err(runtime_error(OPERATION, why)
+            .with_hint("free some disk space, or choose another directory: XDG_CACHE_HOME=DIR"));
     }
-    refuse_noexec(&parent)?;
+    refuse_noexec_filesystem(&parent)?;
     let dir = parent.join(format!("{}-{:08x}", client.name, fastrand::u32(..)));
     directories::create_dir(&dir, mode).failed(OPERATION)?;
     let mut pending = PendingInstallation { dir, is_complete: false };
     LabFile::write(owner, &pending.dir)?;
-    let bin = report_size(&pending.dir, progress, client.fetch(&held_lock, &pending.dir, wanted)).await?;
-    pending.finish(client, &bin, wanted)
+    let bin =
+        await_reporting_dir_size(&pending.dir, progress, client.download_postgres(&held_lock, &pending.dir, wanted))
+            .await?;
+    pending.verify_and_register(client, &bin, wanted)
 }
 
 /// Waits for the client, and reports meanwhile how much is on the disk.
-async fn report_size<T>(dir: &Path, progress: &ProgressSender, work: impl Future<Output = T>) -> T {
+async fn await_reporting_dir_size<T>(dir: &Path, progress: &ProgressSender, work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     loop {
         if let Ok(done) = timeout(REPORT_INTERVAL, &mut work).await {
@@ -105,21 +109,26 @@ struct PendingInstallation {
 }
 
 impl PendingInstallation {
-    fn finish(&mut self, client: &PackageClient, bin: &Path, wanted: VersionRequirement) -> Result<Programs> {
-        let dir = self.dir.join(bin);
+    fn verify_and_register(
+        &mut self,
+        client: &PackageClient,
+        bin_subdir: &Path,
+        wanted: VersionRequirement,
+    ) -> Result<Programs> {
+        let dir = self.dir.join(bin_subdir);
         let programs = Programs::find(Some(&dir), wanted).map_err(|why| {
-            failed(OPERATION, format!("{} fetched an unusable installation: {}", client.name, why.why))
+            runtime_error(OPERATION, format!("{} fetched an unusable installation: {}", client.name, why.why))
         })?;
         for program in ["initdb", "psql"] {
             let tried = Command::new(programs.path(program)).arg("--version").envs(programs.environment()).output();
             let tried = tried.failed(OPERATION)?;
             if !tried.status.success() {
                 let why = format!("{program} doesn't start: {}", String::from_utf8_lossy(&tried.stderr).trim());
-                return Err(failed(OPERATION, why));
+                return Err(runtime_error(OPERATION, why));
             }
         }
         let name = format!("PostgreSQL {}, by {}", programs.version(), client.name);
-        let text = serde_json::to_string(&ProgramsFile { dir: bin.to_owned(), name }).failed(OPERATION)?;
+        let text = serde_json::to_string(&ProgramsFile { dir: bin_subdir.to_owned(), name }).failed(OPERATION)?;
         directories::write_atomic(&self.dir.join(PROGRAMS_FILE), text.as_bytes(), 0o644, None).failed(OPERATION)?;
         self.is_complete = true;
         fs::remove_file(self.dir.join(LAB_FILE)).failed(OPERATION)?;
@@ -130,23 +139,23 @@ impl PendingInstallation {
 impl Drop for PendingInstallation {
     fn drop(&mut self) {
         if !self.is_complete
-            && let Err(error) = directories::remove_busy_lab(&self.dir)
+            && let Err(error) = directories::remove_lab_still_in_use(&self.dir)
         {
             tracing::warn!(%error, "replab clean removes what is left of the fetched programs");
         }
     }
 }
 
-fn installations(dirs: &Dirs) -> PathBuf {
+fn installations_dir(dirs: &Dirs) -> PathBuf {
     dirs.cache.join("programs")
 }
 
 fn subdirs(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    entries(dir).filter(|path| path.is_dir())
+    dir_entry_paths(dir).filter(|path| path.is_dir())
 }
 
-fn read(dir: &Path) -> Option<ProgramsFile> {
-    directories::read_marker(dir, PROGRAMS_FILE)
+fn read_programs_file(dir: &Path) -> Option<ProgramsFile> {
+    directories::read_json_in_own_dir(dir, PROGRAMS_FILE)
 }
 
 /// Only one replab at a time fetches. The client inherits the lock as its standard input: a free lock
@@ -159,7 +168,7 @@ async fn wait_for_lock(parent: &Path, progress: &ProgressSender) -> Result<File>
         match file.try_lock() {
             Ok(()) => return Ok(file),
             Err(TryLockError::WouldBlock) => {}
-            Err(TryLockError::Error(why)) => return Err(failed(OPERATION, why)),
+            Err(TryLockError::Error(why)) => return Err(runtime_error(OPERATION, why)),
         }
         if !std::mem::replace(&mut is_reported, true) {
             drop(progress.send("another replab is fetching PostgreSQL: waiting for it".to_owned()));
@@ -169,7 +178,7 @@ async fn wait_for_lock(parent: &Path, progress: &ProgressSender) -> Result<File>
 }
 
 /// Refuses a file system without the right to run programs, before anything is fetched.
-fn refuse_noexec(parent: &Path) -> Result<()> {
+fn refuse_noexec_filesystem(parent: &Path) -> Result<()> {
     let tried = parent.join("tried");
     directories::write_atomic(&tried, b"#!/bin/sh\n", 0o700, None).failed(OPERATION)?;
     let ran = Command::new(&tried).output();
@@ -177,36 +186,39 @@ fn refuse_noexec(parent: &Path) -> Result<()> {
     match ran {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
             let why = format!("nothing may be run in {} (a file system mounted noexec)", parent.display());
-            Err(failed(OPERATION, why).with_hint("name another directory: XDG_CACHE_HOME=DIR"))
+            Err(runtime_error(OPERATION, why).with_hint("name another directory: XDG_CACHE_HOME=DIR"))
         }
         _ => Ok(()),
     }
 }
 
 /// Whether a client still works in an unfinished installation: its replab may have been killed.
-pub(super) fn is_in_progress(dir: &Path) -> bool {
+pub(super) fn is_download_in_progress(dir: &Path) -> bool {
     let lock = dir.parent().filter(|parent| parent.ends_with("programs")).map(|parent| File::open(parent.join("lock")));
     matches!(lock, Some(Ok(lock)) if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)))
 }
 
 /// Removes what killed replabs left. No process works there, because this replab has the lock.
-fn remove_unfinished(parent: &Path) -> Result<()> {
-    let mut unfinished = subdirs(parent).filter(|dir| LabFile::read(dir).is_some() && read(dir).is_none());
-    unfinished.try_for_each(|dir| directories::remove_busy_lab(&dir)).failed("remove an unfinished installation")
+fn remove_unfinished_downloads(parent: &Path) -> Result<()> {
+    let mut unfinished =
+        subdirs(parent).filter(|dir| LabFile::read(dir).is_some() && read_programs_file(dir).is_none());
+    unfinished
+        .try_for_each(|dir| directories::remove_lab_still_in_use(&dir))
+        .failed("remove an unfinished installation")
 }
 
-pub(super) fn leftovers(dirs: &Dirs) -> Vec<Leftover> {
-    let leftover = |dir: PathBuf| match read(&dir) {
-        Some(file) => Some(Leftover::cached(PROGRAMS, dir.to_string_lossy().into_owned(), file.name)),
+pub(super) fn list_installations(dirs: &Dirs) -> Vec<Leftover> {
+    let leftover = |dir: PathBuf| match read_programs_file(&dir) {
+        Some(file) => Some(Leftover::shared_cache_entry(PROGRAMS, dir.to_string_lossy().into_owned(), file.name)),
         None => Some(LabFile::read(&dir)?.into_leftover("folder", "unfinished PostgreSQL installation".to_owned())),
     };
-    subdirs(&installations(dirs)).filter_map(leftover).collect()
+    subdirs(&installations_dir(dirs)).filter_map(leftover).collect()
 }
 
 pub(super) fn remove_installation(dir: &Path) -> Result<()> {
     let what = format!("remove {}", dir.display());
-    if read(dir).is_none() {
-        return Err(failed(what, "it isn't a replab installation, or belongs to another user"));
+    if read_programs_file(dir).is_none() {
+        return Err(runtime_error(what, "it isn't a replab installation, or belongs to another user"));
     }
-    directories::remove_cached(dir, PROGRAMS_FILE).failed(what)
+    directories::remove_cache_entry(dir, PROGRAMS_FILE).failed(what)
 }

@@ -10,7 +10,7 @@ use rustix::fs::OFlags;
 
 use super::directories::write_atomic;
 use super::node::ProcessNode;
-use super::{ProcessErrorContext, blocking, failed};
+use super::{ProcessErrorContext, run_blocking, runtime_error};
 use crate::runtime::{NodeFile, NodePath, Result};
 
 /// Larger files are cut.
@@ -18,7 +18,7 @@ const MAX_READ_BYTES: u64 = 4 * 1024 * 1024;
 
 impl ProcessNode {
     /// Writes these files, each atomically.
-    pub async fn put(&self, files: &[NodeFile]) -> Result<()> {
+    pub async fn write_files(&self, files: &[NodeFile]) -> Result<()> {
         if files.is_empty() {
             return Ok(());
         }
@@ -26,30 +26,32 @@ impl ProcessNode {
         let (files, account) = (with_paths.collect::<Result<Vec<_>>>()?, self.machine.account);
         let write = move |(path, text): (PathBuf, String)| {
             let what = format!("write {}", path.display());
-            refuse_linked_dir(&path).failed(&what)?;
+            refuse_symlinked_parent(&path).failed(&what)?;
             write_atomic(&path, text.as_bytes(), 0o600, Some(&account)).failed(what)
         };
-        blocking(&format!("write files of {}", self.name), move || files.into_iter().try_for_each(write)).await?
+        run_blocking(&format!("write files of {}", self.name), move || files.into_iter().try_for_each(write)).await?
     }
 
     /// Reads a file; None if it doesn't exist.
     pub async fn read(&self, node_path: &NodePath) -> Result<Option<String>> {
         let path = self.path(node_path)?;
         let what = format!("read {}", path.display());
-        match blocking(&format!("read a file of {}", self.name), move || read_plain(&path)).await? {
+        match run_blocking(&format!("read a file of {}", self.name), move || read_without_following_links(&path))
+            .await?
+        {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             text => text.map(Some).failed(what),
         }
     }
 
     fn path(&self, node_path: &NodePath) -> Result<PathBuf> {
-        let outside = || failed(format!("find {node_path:?} of {}", self.name), "not a name inside it");
+        let outside = || runtime_error(format!("find {node_path:?} of {}", self.name), "not a name inside it");
         self.dirs.resolve(node_path).ok_or_else(outside)
     }
 }
 
-fn read_plain(path: &Path) -> io::Result<String> {
-    refuse_linked_dir(path)?;
+fn read_without_following_links(path: &Path) -> io::Result<String> {
+    refuse_symlinked_parent(path)?;
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
     let file = OpenOptions::new().read(true).custom_flags(flags).open(path)?;
     if !file.metadata()?.is_file() {
@@ -61,7 +63,7 @@ fn read_plain(path: &Path) -> io::Result<String> {
 }
 
 /// No directory between the data directory and the file may be a link either.
-fn refuse_linked_dir(path: &Path) -> io::Result<()> {
+fn refuse_symlinked_parent(path: &Path) -> io::Result<()> {
     let real = path.parent().map(Path::canonicalize).transpose()?;
     if real.as_deref() == path.parent() { Ok(()) } else { Err(io::Error::other("a link is in the way")) }
 }

@@ -13,8 +13,8 @@ use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-use super::{Machine, ProcessErrorContext, blocking, failed, tree};
-use crate::model::basics::text::safe_lines;
+use super::{Machine, ProcessErrorContext, run_blocking, runtime_error, tree};
+use crate::model::basics::text::escape_each_line;
 use crate::runtime::{JobOutput, NodeJob, Result};
 
 /// Only the end of a longer output is kept.
@@ -28,7 +28,7 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn run(machine: &Machine, job: NodeJob, dir: &Path) -> Result<JobOutput> {
     let what = format!("run {}", job.program);
     if job.program.is_empty() || job.program.contains('/') {
-        return Err(failed(what, "a program is named without its directory"));
+        return Err(runtime_error(what, "a program is named without its directory"));
     }
     let mut command = machine.account.command(&machine.programs.path(&job.program), dir);
     command.args(job.args).envs(job.env);
@@ -39,36 +39,39 @@ pub async fn run(machine: &Machine, job: NodeJob, dir: &Path) -> Result<JobOutpu
     let mut kept = VecDeque::new();
     let end = tokio::select! {
         end = timeout(job.limit, group.0.wait()) => end,
-        () = collect(&mut pipe, &mut kept) => timeout(job.limit, group.0.wait()).await,
+        () = read_output_tail(&mut pipe, &mut kept) => timeout(job.limit, group.0.wait()).await,
     };
     let Ok(end) = end else {
         group.kill();
         let dir = dir.to_owned();
         // It may have started a server itself (pg_rewind does): no process may be left in the directory when this returns.
-        blocking(&what, move || tree::kill(&dir, KILL_TIMEOUT)).await?;
-        let output = text(&kept);
-        return Err(failed(what, format!("not done after {} s; it was killed. {output}", job.limit.as_secs_f32())));
+        run_blocking(&what, move || tree::try_kill_all(&dir, KILL_TIMEOUT)).await?;
+        let output = output_to_safe_text(&kept);
+        return Err(runtime_error(
+            what,
+            format!("not done after {} s; it was killed. {output}", job.limit.as_secs_f32()),
+        ));
     };
     let status = end.failed(&what)?;
     // An empty pipe doesn't mean the end of the output, so this waits for the end, but not for long.
-    let rest = timeout(DRAIN_TIMEOUT, collect(&mut pipe, &mut kept)).await;
+    let rest = timeout(DRAIN_TIMEOUT, read_output_tail(&mut pipe, &mut kept)).await;
     tracing::debug!(program = job.program, ?status, complete = rest.is_ok(), "program ended");
-    Ok(JobOutput { code: status.code().map(i64::from), output: text(&kept) })
+    Ok(JobOutput { code: status.code().map(i64::from), output: output_to_safe_text(&kept) })
 }
 
 /// Reads until the end of the stream. `kept` has what was read, even if this is cancelled.
-async fn collect(pipe: &mut pipe::Receiver, kept: &mut VecDeque<u8>) {
+async fn read_output_tail(pipe: &mut pipe::Receiver, output_tail: &mut VecDeque<u8>) {
     let mut chunk = vec![0; 8 * 1024];
     while let Ok(count @ 1..) = pipe.read(&mut chunk).await {
-        kept.extend(&chunk[..count]);
-        let surplus = kept.len().saturating_sub(OUTPUT_BYTES);
-        kept.drain(..surplus);
+        output_tail.extend(&chunk[..count]);
+        let surplus = output_tail.len().saturating_sub(OUTPUT_BYTES);
+        output_tail.drain(..surplus);
     }
 }
 
-fn text(kept: &VecDeque<u8>) -> String {
-    let bytes: Vec<u8> = kept.iter().copied().collect();
-    safe_lines(&String::from_utf8_lossy(&bytes)).join("\n")
+fn output_to_safe_text(output_tail: &VecDeque<u8>) -> String {
+    let bytes: Vec<u8> = output_tail.iter().copied().collect();
+    escape_each_line(&String::from_utf8_lossy(&bytes)).join("\n")
 }
 
 /// The exit code as a shell reports it: 128 plus the signal's number if a signal ended the process.

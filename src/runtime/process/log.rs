@@ -23,19 +23,19 @@ impl LineSplitter {
             self.too_long |= text.len() > remaining;
             self.rest.extend_from_slice(&text[..text.len().min(remaining)]);
             if ended {
-                lines.push(self.take());
+                lines.push(self.take_buffered_line());
             }
         }
         lines
     }
 
     /// The unfinished line at the end of the stream.
-    pub fn end(&mut self) -> Option<LogLine> {
-        (!self.rest.is_empty()).then(|| self.take())
+    pub fn flush_partial_line(&mut self) -> Option<LogLine> {
+        (!self.rest.is_empty()).then(|| self.take_buffered_line())
     }
 
-    fn take(&mut self) -> LogLine {
-        let mut line = log_line::read(&String::from_utf8_lossy(&std::mem::take(&mut self.rest)));
+    fn take_buffered_line(&mut self) -> LogLine {
+        let mut line = log_line::parse_log_line(&String::from_utf8_lossy(&std::mem::take(&mut self.rest)));
         if std::mem::take(&mut self.too_long) {
             line.text.push('…');
         }
@@ -57,7 +57,7 @@ mod tests {
         assert_eq!(long[0].text.chars().count(), LINE_BYTES + 1);
         assert_eq!(long[1].text, "after");
         splitter.push(b"unfinished");
-        assert_eq!(splitter.end().map(|line| line.text), Some("unfinished".to_owned()));
-        assert_eq!(splitter.end(), None);
+        assert_eq!(splitter.flush_partial_line().map(|line| line.text), Some("unfinished".to_owned()));
+        assert_eq!(splitter.flush_partial_line(), None);
     }
 }

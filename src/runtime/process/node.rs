@@ -19,11 +19,11 @@ use super::directories::{NodeDirs, create_private_dir, remove_tree, replace_dir}
 use super::job;
 use super::log::LineSplitter;
 use super::tree::{self, Process};
-use super::{Machine, ProcessErrorContext, ProcessRuntime, blocking, failed};
+use super::{Machine, ProcessErrorContext, ProcessRuntime, run_blocking, runtime_error};
 use crate::model::NodeName;
 use crate::model::nodes::sample::NodeState;
 use crate::runtime::events::EventSender;
-use crate::runtime::{JobOutput, NodeJob, Result, RuntimeEvent, locked, ports};
+use crate::runtime::{JobOutput, NodeJob, Result, RuntimeEvent, lock_ignoring_poison, ports};
 
 /// Time for SIGKILL, SIGSTOP and SIGCONT to take effect on a busy machine.
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,7 +59,7 @@ struct Postmaster {
 }
 
 impl Postmaster {
-    async fn ends_within(mut self, limit: Duration) -> bool {
+    async fn exits_within(mut self, limit: Duration) -> bool {
         matches!(timeout(limit, self.state.wait_for(|state| *state != NodeState::Running)).await, Ok(Ok(_)))
     }
 }
@@ -69,7 +69,7 @@ impl ProcessNode {
     pub fn new(runtime: &ProcessRuntime, name: &NodeName, port: u16) -> Self {
         Self {
             name: name.clone(),
-            dirs: NodeDirs::below(&runtime.lab, name),
+            dirs: NodeDirs::in_lab_dir(&runtime.lab, name),
             machine: Arc::clone(&runtime.machine),
             events: runtime.events.clone(),
             port: AtomicU16::new(port),
@@ -91,18 +91,18 @@ impl ProcessNode {
         (file.as_os_str().len() < SOCKET_PATH_BYTES).then_some(file)
     }
 
-    fn server(&self) -> Option<Postmaster> {
-        locked(&self.server).clone().filter(|server| *server.state.borrow() == NodeState::Running)
+    fn running_postmaster(&self) -> Option<Postmaster> {
+        lock_ignoring_poison(&self.server).clone().filter(|server| *server.state.borrow() == NodeState::Running)
     }
 
     /// Whether its server was started and hasn't ended, as far as is known.
     pub fn is_up(&self) -> bool {
-        self.server().is_some()
+        self.running_postmaster().is_some()
     }
 
     /// The exit code of its last server, as a shell reports it; None while one runs, or if there was none.
     pub fn exit_code(&self) -> Option<i64> {
-        let NodeState::Exited(code) = *locked(&self.server).as_ref()?.state.borrow() else { return None };
+        let NodeState::Exited(code) = *lock_ignoring_poison(&self.server).as_ref()?.state.borrow() else { return None };
         code
     }
 
@@ -112,29 +112,29 @@ impl ProcessNode {
         if self.is_up() {
             return Ok(());
         }
-        self.clear_leftovers().await?;
+        self.clear_orphans_and_stale_lock().await?;
         let what = format!("start {}", self.name);
-        let (mut child, process) = self.launch(&what).await?;
+        let (mut child, process) = self.spawn_server_with_port_retry(&what).await?;
         let (state_sender, state) = watch::channel(NodeState::Running);
-        *locked(&self.server) = Some(Postmaster { process, state });
+        *lock_ignoring_poison(&self.server) = Some(Postmaster { process, state });
         self.frozen.store(false, Ordering::Relaxed);
-        self.events.state(&self.name, NodeState::Running).await;
+        self.events.send_state(&self.name, NodeState::Running).await;
         if let Some(stderr) = child.stderr.take() {
             let log = File::create(self.dirs.root.join("log")).failed(&what)?;
-            tokio::spawn(read_log(stderr, log, self.name.clone(), self.events.clone()));
+            tokio::spawn(forward_server_log(stderr, log, self.name.clone(), self.events.clone()));
         }
-        tokio::spawn(wait_for_end(child, state_sender, self.name.clone(), self.events.clone()));
+        tokio::spawn(wait_and_report_exit(child, state_sender, self.name.clone(), self.events.clone()));
         Ok(())
     }
 
     /// Starts the server program, on another port if its own was taken just before it listened.
-    async fn launch(&self, what: &str) -> Result<(Child, Process)> {
+    async fn spawn_server_with_port_retry(&self, operation: &str) -> Result<(Child, Process)> {
         let mut left = PORT_TRIES;
         loop {
-            self.keep_or_move_port().await?;
-            let mut child = self.spawn().failed(what)?;
+            self.change_port_if_taken().await?;
+            let mut child = self.spawn_postgres().failed(operation)?;
             let Some(process) = child.id().map(u32::cast_signed).and_then(Process::with_id) else {
-                return Err(failed(what, "the server exited immediately; see its log"));
+                return Err(runtime_error(operation, "the server exited immediately; see its log"));
             };
             left -= 1;
             if left == 0 || self.wait_until_listening(&mut child).await || ports::is_free(self.address().port()) {
@@ -147,7 +147,7 @@ impl ProcessNode {
     async fn wait_until_listening(&self, child: &mut Child) -> bool {
         let started = Instant::now();
         while started.elapsed() < LISTEN_TIMEOUT {
-            if tree::lock_file(&self.dirs.data).is_some_and(|lock| lock.listens) {
+            if tree::read_postmaster_pid(&self.dirs.data).is_some_and(|lock| lock.listens) {
                 return true;
             }
             if !matches!(child.try_wait(), Ok(None)) {
@@ -159,44 +159,48 @@ impl ProcessNode {
     }
 
     /// A server whose postmaster was killed from outside may have left child processes, and a lock file that blocks the next start.
-    async fn clear_leftovers(&self) -> Result<()> {
+    async fn clear_orphans_and_stale_lock(&self) -> Result<()> {
         let clear = |data: &Path| {
-            let gone = tree::kill(data, SIGNAL_TIMEOUT);
+            let gone = tree::try_kill_all(data, SIGNAL_TIMEOUT);
             if gone {
                 tree::clear_stale_lock(data);
             }
             gone
         };
         if !self.with_data_dir("clear what an earlier server left", clear).await? {
-            return Err(failed(format!("start {}", self.name), "processes of an earlier server are still there"));
+            return Err(runtime_error(
+                format!("start {}", self.name),
+                "processes of an earlier server are still there",
+            ));
         }
         Ok(())
     }
 
     /// Runs blocking work on the data directory.
-    async fn with_data_dir<T: Send + 'static>(&self, what: &str, work: fn(&Path) -> T) -> Result<T> {
+    async fn with_data_dir<T: Send + 'static>(&self, operation: &str, work: fn(&Path) -> T) -> Result<T> {
         let data = self.dirs.data.clone();
-        blocking(what, move || work(&data)).await
+        run_blocking(operation, move || work(&data)).await
     }
 
     /// Keeps the node's port unless another program took it while the server was down. That is reported,
     /// because a user's psql would now reach that program.
-    async fn keep_or_move_port(&self) -> Result<()> {
+    async fn change_port_if_taken(&self) -> Result<()> {
         if ports::is_free(self.address().port()) {
             return Ok(());
         }
-        let new = locked(&self.machine.ports).claim()?;
+        let new = lock_ignoring_poison(&self.machine.ports).claim()?;
         let old = self.port.swap(new, Ordering::Relaxed);
-        locked(&self.machine.ports).release(old);
+        lock_ignoring_poison(&self.machine.ports).release(old);
         self.events.send(RuntimeEvent::Moved(self.name.clone(), old, new)).await;
         Ok(())
     }
 
-    fn spawn(&self) -> std::io::Result<Child> {
-        let sockets = self.socket().map(|_| quoted(&self.dirs.private)).unwrap_or_default();
+    fn spawn_postgres(&self) -> std::io::Result<Child> {
+        let sockets = self.socket().map(|_| quote_socket_dir(&self.dirs.private)).unwrap_or_default();
         let port = format!("port={}", self.address().port());
         let sockets = format!("unix_socket_directories={sockets}");
-        let mut command = self.machine.server(&self.dirs.data, &[&port, "listen_addresses=127.0.0.1", &sockets]);
+        let mut command =
+            self.machine.postgres_command(&self.dirs.data, &[&port, "listen_addresses=127.0.0.1", &sockets]);
         command.stdout(Stdio::null()).stderr(Stdio::piped());
         // Dropping the handle doesn't kill the server: the runtime's `Drop` decides, and a kept lab keeps running.
         Command::from(command).kill_on_drop(false).spawn()
@@ -204,18 +208,18 @@ impl ProcessNode {
 
     /// Fast shutdown; succeeds if no server runs.
     pub async fn stop(&self, limit: Duration) -> Result<()> {
-        let Some(server) = self.server() else { return Ok(()) };
+        let Some(server) = self.running_postmaster() else { return Ok(()) };
         let what = format!("stop {}", self.name);
         if self.frozen.load(Ordering::Relaxed) {
-            let error = failed(what, "it is frozen, and a frozen server can't stop");
+            let error = runtime_error(what, "it is frozen, and a frozen server can't stop");
             return Err(error.with_hint(format!("thaw {name} first, or kill {name}", name = self.name)));
         }
-        server.process.signal(Signal::INT);
-        if server.ends_within(limit).await {
+        server.process.try_signal(Signal::INT);
+        if server.exits_within(limit).await {
             return Ok(());
         }
         let why = format!("not stopped after {} s (it may still be stopping)", limit.as_secs_f32());
-        Err(failed(what, why).with_hint(format!("kill {}", self.name)))
+        Err(runtime_error(what, why).with_hint(format!("kill {}", self.name)))
     }
 
     /// Kills the server or job in the data directory. A second call during the first only waits for it: a
@@ -229,27 +233,27 @@ impl ProcessNode {
             return Ok(());
         }
         *killed = false;
-        let (server, what) = (self.server(), format!("kill {}", self.name));
-        let gone = self.with_data_dir(&what, |data| tree::kill(data, SIGNAL_TIMEOUT)).await?;
+        let (server, what) = (self.running_postmaster(), format!("kill {}", self.name));
+        let gone = self.with_data_dir(&what, |data| tree::try_kill_all(data, SIGNAL_TIMEOUT)).await?;
         let noticed = match server {
-            Some(server) => server.ends_within(SIGNAL_TIMEOUT).await,
+            Some(server) => server.exits_within(SIGNAL_TIMEOUT).await,
             None => true,
         };
         self.frozen.store(false, Ordering::Relaxed);
         *killed = gone && noticed;
-        if *killed { Ok(()) } else { Err(failed(what, "some processes are still there")) }
+        if *killed { Ok(()) } else { Err(runtime_error(what, "some processes are still there")) }
     }
 
     /// Stops every process of the server with SIGSTOP.
     pub async fn freeze(&self) -> Result<()> {
         let what = format!("freeze {}", self.name);
         self.refuse_if_down(&what)?;
-        let frozen = self.with_data_dir(&what, |data| tree::freeze(data, SIGNAL_TIMEOUT)).await?;
+        let frozen = self.with_data_dir(&what, |data| tree::try_freeze_all(data, SIGNAL_TIMEOUT)).await?;
         self.frozen.store(true, Ordering::Relaxed);
         if !frozen {
-            return Err(failed(what, "not every process stopped").with_hint(format!("thaw {}", self.name)));
+            return Err(runtime_error(what, "not every process stopped").with_hint(format!("thaw {}", self.name)));
         }
-        self.events.state(&self.name, NodeState::Frozen).await;
+        self.events.send_state(&self.name, NodeState::Frozen).await;
         Ok(())
     }
 
@@ -257,66 +261,66 @@ impl ProcessNode {
     pub async fn thaw(&self) -> Result<()> {
         let what = format!("thaw {}", self.name);
         self.refuse_if_down(&what)?;
-        if !self.with_data_dir(&what, |data| tree::thaw(data, SIGNAL_TIMEOUT)).await? {
-            return Err(failed(what, "some processes stay stopped"));
+        if !self.with_data_dir(&what, |data| tree::try_thaw_all(data, SIGNAL_TIMEOUT)).await? {
+            return Err(runtime_error(what, "some processes stay stopped"));
         }
         if self.frozen.swap(false, Ordering::Relaxed) {
-            self.events.state(&self.name, NodeState::Running).await;
+            self.events.send_state(&self.name, NodeState::Running).await;
         }
         Ok(())
     }
 
-    fn refuse_if_down(&self, what: &str) -> Result<()> {
+    fn refuse_if_down(&self, operation: &str) -> Result<()> {
         self.is_up()
             .then_some(())
-            .ok_or_else(|| failed(what, "it isn't running").with_hint(format!("start {}", self.name)))
+            .ok_or_else(|| runtime_error(operation, "it isn't running").with_hint(format!("start {}", self.name)))
     }
 
     /// Runs a program while no server runs.
     pub async fn run(&self, job: &NodeJob) -> Result<JobOutput> {
         let _idle = self.gate.lock().await;
         if self.is_up() {
-            let error = failed(format!("run {} on {}", job.program, self.name), "the server is running");
+            let error = runtime_error(format!("run {} on {}", job.program, self.name), "the server is running");
             return Err(error.with_hint(format!("stop {}", self.name)));
         }
-        self.clear_leftovers().await?;
+        self.clear_orphans_and_stale_lock().await?;
         let mut target = self.dirs.clone();
         if job.replaces_data {
-            target.data = self.create_new_data().await?;
+            target.data = self.create_staging_data_dir().await?;
         }
-        let args = job.args.iter().map(|arg| target.fill_in(arg)).collect();
-        let env = job.env.iter().map(|(key, value)| (key.clone(), target.fill_in(value))).collect();
+        let args = job.args.iter().map(|arg| target.expand_dir_placeholders(arg)).collect();
+        let env = job.env.iter().map(|(key, value)| (key.clone(), target.expand_dir_placeholders(value))).collect();
         let done = job::run(&self.machine, NodeJob { args, env, ..job.clone() }, &self.dirs.data).await;
         if job.replaces_data {
-            self.replace_data(target.data, done.as_ref().is_ok_and(|done| done.code == Some(0))).await?;
+            self.adopt_or_discard_data_dir(target.data, done.as_ref().is_ok_and(|done| done.code == Some(0))).await?;
         }
         done
     }
 
     /// Creates a new, empty data directory next to the node's own.
-    async fn create_new_data(&self) -> Result<PathBuf> {
+    async fn create_staging_data_dir(&self) -> Result<PathBuf> {
         let what = format!("create a data directory for {}", self.name);
         let (new, account) = (self.dirs.root.join("data.new"), self.machine.account);
         let create = move || {
             remove_tree(&new)?;
             create_private_dir(&new, &account).map(|()| new)
         };
-        blocking(&what, create).await?.failed(what)
+        run_blocking(&what, create).await?.failed(what)
     }
 
     /// Puts the new data directory in place of the node's, or removes it if the job failed.
-    async fn replace_data(&self, new: PathBuf, succeeded: bool) -> Result<()> {
+    async fn adopt_or_discard_data_dir(&self, staging_dir: PathBuf, job_succeeded: bool) -> Result<()> {
         let what = format!("replace the data of {}", self.name);
         let (data, old) = (self.dirs.data.clone(), self.dirs.root.join("data.old"));
         let replace = move || {
-            if !succeeded {
-                return remove_tree(&new);
+            if !job_succeeded {
+                return remove_tree(&staging_dir);
             }
             remove_tree(&old)?;
-            replace_dir(&new, &data, &old)?;
+            replace_dir(&staging_dir, &data, &old)?;
             remove_tree(&old)
         };
-        blocking(&what, replace).await?.failed(what)
+        run_blocking(&what, replace).await?.failed(what)
     }
 
     /// Kills the server or job and waits until nothing uses the directories. The guard keeps it so.
@@ -330,18 +334,18 @@ impl ProcessNode {
 }
 
 /// Quotes a directory as an item of `unix_socket_directories`, whatever characters its name has.
-pub(super) fn quoted(dir: &Path) -> String {
+pub(super) fn quote_socket_dir(dir: &Path) -> String {
     format!("\"{}\"", dir.display().to_string().replace('"', "\"\""))
 }
 
-async fn wait_for_end(mut child: Child, state: watch::Sender<NodeState>, name: NodeName, events: EventSender) {
+async fn wait_and_report_exit(mut child: Child, state: watch::Sender<NodeState>, name: NodeName, events: EventSender) {
     let code = child.wait().await.ok().and_then(job::exit_code);
-    events.state(&name, NodeState::Exited(code)).await;
+    events.send_state(&name, NodeState::Exited(code)).await;
     state.send_replace(NodeState::Exited(code));
 }
 
 /// Reads the log as fast as the server writes it, so that the server never waits for this program.
-async fn read_log(mut stderr: ChildStderr, mut file: File, name: NodeName, events: EventSender) {
+async fn forward_server_log(mut stderr: ChildStderr, mut file: File, name: NodeName, events: EventSender) {
     let (mut splitter, mut chunk, mut written) = (LineSplitter::default(), vec![0; 64 * 1024], 0);
     let mut thinned = 0;
     while let Ok(count @ 1..) = stderr.read(&mut chunk).await {
@@ -352,7 +356,7 @@ async fn read_log(mut stderr: ChildStderr, mut file: File, name: NodeName, event
                 written = LOG_FILE_BYTES;
             }
         }
-        events.log(&name, splitter.push(&chunk[..count]), &mut thinned);
+        events.try_send_log(&name, splitter.push(&chunk[..count]), &mut thinned);
     }
-    events.log(&name, splitter.end().into_iter().collect(), &mut thinned);
+    events.try_send_log(&name, splitter.flush_partial_line().into_iter().collect(), &mut thinned);
 }

@@ -5,13 +5,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 use tokio::sync::mpsc;
 
 use super::directories::NodeDirs;
-use super::{ProcessRuntime, failed};
+use super::{ProcessRuntime, runtime_error};
 use crate::model::NodeName;
 use crate::relay::{DialTarget, ListenAddress, RelaySite};
-use crate::runtime::{NodePath, Nodes, Result, RuntimeEvent, free_bytes, locked};
+use crate::runtime::{NodePath, Nodes, Result, RuntimeEvent, free_bytes, lock_ignoring_poison};
 
 impl Nodes for ProcessRuntime {
-    fn postgres(&self) -> String {
+    fn postgres_version(&self) -> String {
         self.machine.programs.version().to_owned()
     }
 
@@ -23,11 +23,11 @@ impl Nodes for ProcessRuntime {
         Ok(self.node(node)?.address())
     }
 
-    async fn peer_address(&self, node: &NodeName) -> Result<DialTarget> {
+    async fn relay_dial_target(&self, node: &NodeName) -> Result<DialTarget> {
         let (what, node) = (format!("find {node}'s address"), self.node(node)?);
         // Another program may have taken its port.
         if !node.is_up() {
-            return Err(failed(what, "it is down"));
+            return Err(runtime_error(what, "it is down"));
         }
         Ok(node.socket().map_or_else(|| node.address().into(), DialTarget::Unix))
     }
@@ -37,12 +37,12 @@ impl Nodes for ProcessRuntime {
         Ok((address.ip().to_string(), address.port()))
     }
 
-    async fn relay_host(&self) -> Result<(RelaySite, String)> {
-        Ok((ListenAddress::at((Ipv4Addr::LOCALHOST, 0).into()).into(), Ipv4Addr::LOCALHOST.to_string()))
+    async fn relay_site_and_host(&self) -> Result<(RelaySite, String)> {
+        Ok((ListenAddress::on_loopback((Ipv4Addr::LOCALHOST, 0).into()).into(), Ipv4Addr::LOCALHOST.to_string()))
     }
 
-    fn path(&self, node: &NodeName, node_path: &NodePath) -> String {
-        let dirs = NodeDirs::below(&self.lab, node);
+    fn server_side_path(&self, node: &NodeName, node_path: &NodePath) -> String {
+        let dirs = NodeDirs::in_lab_dir(&self.lab, node);
         dirs.resolve(node_path).unwrap_or(dirs.root).to_string_lossy().into_owned()
     }
 
@@ -50,7 +50,7 @@ impl Nodes for ProcessRuntime {
         free_bytes(&self.lab).ok()
     }
 
-    fn events(&self) -> Option<mpsc::Receiver<RuntimeEvent>> {
-        locked(&self.receiver).take()
+    fn take_event_receiver(&self) -> Option<mpsc::Receiver<RuntimeEvent>> {
+        lock_ignoring_poison(&self.receiver).take()
     }
 }

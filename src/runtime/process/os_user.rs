@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use rustix::process::{getegid, geteuid};
 
 use super::programs;
-use crate::runtime::{Result, RuntimeError, account_ids};
+use crate::runtime::{Result, RuntimeError, uid_and_gid_from_passwd};
 
 /// The variables that programs inherit. PG* variables are left out, because they would change what the programs do.
 const INHERITED_VARS: [&str; 5] = ["PATH", "TZ", "LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH", "TMPDIR"];
@@ -27,13 +27,13 @@ pub struct OsUser {
 
 impl OsUser {
     /// The current user, or one without rights if that is root.
-    pub fn pick() -> Result<Self> {
+    pub fn current_or_unprivileged() -> Result<Self> {
         let uid = geteuid().as_raw();
         if uid != 0 {
             return Ok(Self { uid, gid: getegid().as_raw(), drops_privileges: false });
         }
         let passwd = fs::read_to_string("/etc/passwd").unwrap_or_default();
-        let found = ["postgres", "nobody"].into_iter().find_map(|name| entry(&passwd, name));
+        let found = ["postgres", "nobody"].into_iter().find_map(|name| non_root_uid_and_gid(&passwd, name));
         let Some((uid, gid)) = found else {
             let why = "PostgreSQL refuses to run as root, and /etc/passwd has neither `postgres` nor `nobody`";
             let hint = "run replab as an ordinary user, or: useradd --system postgres";
@@ -48,7 +48,7 @@ impl OsUser {
     }
 
     /// Mode of the directories above the data: the account must be able to pass through them.
-    pub fn open_mode(&self) -> u32 {
+    pub fn parent_dir_mode(&self) -> u32 {
         if self.drops_privileges { 0o711 } else { 0o700 }
     }
 
@@ -80,7 +80,7 @@ impl OsUser {
         let mut command = Command::new(program);
         command.env_clear().env("LC_ALL", "C").env("HOME", work_dir);
         command.envs(INHERITED_VARS.into_iter().filter_map(|name| Some((name, env::var_os(name)?))));
-        command.envs(program.parent().map(programs::environment).unwrap_or_default());
+        command.envs(program.parent().map(programs::library_path_env).unwrap_or_default());
         command.current_dir(work_dir).stdin(Stdio::null()).process_group(0);
         if self.drops_privileges {
             command.gid(self.gid).uid(self.uid);
@@ -90,8 +90,8 @@ impl OsUser {
 }
 
 /// The ids of an account, unless it is root under another name.
-fn entry(passwd: &str, name: &str) -> Option<(u32, u32)> {
-    account_ids(passwd, name).filter(|(uid, _)| *uid != 0)
+fn non_root_uid_and_gid(passwd: &str, name: &str) -> Option<(u32, u32)> {
+    uid_and_gid_from_passwd(passwd, name).filter(|(uid, _)| *uid != 0)
 }
 
 #[cfg(test)]
@@ -101,8 +101,8 @@ mod tests {
     #[test]
     fn passwd_lookup_never_returns_root() {
         let passwd = "root:x:0:0::/:/bin/sh\nnobody:x:65534:65533::/:/bin/false\npostgres:x:0:0::/:/bin/sh\n";
-        assert_eq!(entry(passwd, "nobody"), Some((65534, 65533)));
-        assert_eq!(entry(passwd, "postgres"), None);
-        assert_eq!(entry(passwd, "no"), None);
+        assert_eq!(non_root_uid_and_gid(passwd, "nobody"), Some((65534, 65533)));
+        assert_eq!(non_root_uid_and_gid(passwd, "postgres"), None);
+        assert_eq!(non_root_uid_and_gid(passwd, "no"), None);
     }
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::runtime::versions::{self, VersionRequirement, parse_version};
-use crate::runtime::{Result, RuntimeError, entries, install};
+use crate::runtime::{Result, RuntimeError, dir_entry_paths, install};
 
 /// The programs that a lab needs, all in one directory.
 const NEEDED: [&str; 6] = ["postgres", "initdb", "pg_basebackup", "pg_rewind", "pg_controldata", "psql"];
@@ -42,7 +42,9 @@ impl Programs {
         if let Some(dir) = pg_bin {
             // Programs run with other working directories than this one, so the path must be absolute.
             let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-            return inspect_dir(&dir, &mut seen).filter(fits).ok_or_else(|| not_found(wanted, &seen, true));
+            return inspect_dir(&dir, &mut seen)
+                .filter(fits)
+                .ok_or_else(|| postgres_not_found_error(wanted, &seen, true));
         }
         for dir in env::split_paths(&env::var_os("PATH").unwrap_or_default()) {
             if dir.is_absolute()
@@ -52,10 +54,10 @@ impl Programs {
                 return Ok(found);
             }
         }
-        let usual = standard_dirs();
+        let usual = standard_postgres_bin_dirs();
         let found = usual.iter().filter_map(|dir| inspect_dir(dir, &mut seen)).filter(fits);
-        let newest = found.max_by_key(|found| (found.major, minor(&found.version)));
-        newest.ok_or_else(|| not_found(wanted, &seen, false))
+        let newest = found.max_by_key(|found| (found.major, parse_minor_version(&found.version)));
+        newest.ok_or_else(|| postgres_not_found_error(wanted, &seen, false))
     }
 
     /// The path of one program.
@@ -71,7 +73,7 @@ impl Programs {
     pub fn environment(&self) -> Vec<(&'static str, OsString)> {
         // conda-forge's psql looks for terminal descriptions in its own directory only.
         let terminals = ("TERMINFO_DIRS", "/etc/terminfo:/lib/terminfo:/usr/share/terminfo".into());
-        environment(&self.dir).into_iter().chain([terminals]).collect()
+        library_path_env(&self.dir).into_iter().chain([terminals]).collect()
     }
 
     /// The full version, "15.18".
@@ -85,15 +87,15 @@ impl Programs {
     }
 
     /// A warning if this version is newer than the tested ones.
-    pub fn warning(&self) -> Option<&str> {
+    pub fn untested_version_warning(&self) -> Option<&str> {
         self.warning.as_deref()
     }
 }
 
 /// Checks one directory, and adds what was found there, or what is wrong with it, to `seen`.
-fn inspect_dir(dir: &Path, seen: &mut Vec<String>) -> Option<Programs> {
+fn inspect_dir(dir: &Path, search_notes: &mut Vec<String>) -> Option<Programs> {
     let found = programs_in(dir);
-    seen.push(format!("{}: {}", dir.display(), found.as_ref().map_or_else(|why| why, |found| &found.version)));
+    search_notes.push(format!("{}: {}", dir.display(), found.as_ref().map_or_else(|why| why, |found| &found.version)));
     found.ok()
 }
 
@@ -106,58 +108,71 @@ fn programs_in(dir: &Path) -> std::result::Result<Programs, String> {
     if !missing.is_empty() {
         return Err(format!("no {}", missing.join(", ")));
     }
-    let output = Command::new(dir.join("postgres")).arg("--version").envs(environment(dir)).output();
+    let output = Command::new(dir.join("postgres")).arg("--version").envs(library_path_env(dir)).output();
     let text = output.map(|out| String::from_utf8_lossy(&out.stdout).into_owned()).unwrap_or_default();
     let (version, major) = parse_version(&text).ok_or("`postgres --version` says nothing useful")?;
-    Ok(Programs { dir: dir.to_owned(), version: version.to_owned(), major, warning: versions::validate(major)? })
+    Ok(Programs {
+        dir: dir.to_owned(),
+        version: version.to_owned(),
+        major,
+        warning: versions::check_major_with_warning(major)?,
+    })
 }
 
 /// Environment of fetched programs: the library path, if they are packages unpacked into a directory (`DIR/usr/lib/postgresql/15/bin`).
-pub fn environment(dir: &Path) -> Vec<(&'static str, OsString)> {
+pub fn library_path_env(dir: &Path) -> Vec<(&'static str, OsString)> {
     let usr = dir.ancestors().nth(4).filter(|usr| usr.ends_with("usr") && *usr != Path::new("/usr"));
     let Some(root) = usr.and_then(Path::parent) else { return Vec::new() };
-    let libraries = ["lib", "usr/lib"].into_iter().flat_map(|part| entries(&root.join(part)));
+    let libraries = ["lib", "usr/lib"].into_iter().flat_map(|part| dir_entry_paths(&root.join(part)));
     let of_machine = |path: &PathBuf| path.to_string_lossy().contains("-linux-");
     let libraries = env::join_paths(libraries.filter(of_machine));
     libraries.ok().filter(|path| !path.is_empty()).map(|path| ("LD_LIBRARY_PATH", path)).into_iter().collect()
 }
 
-fn minor(version: &str) -> u32 {
+fn parse_minor_version(version: &str) -> u32 {
     version.split('.').nth(1).and_then(|minor| minor.parse().ok()).unwrap_or(0)
 }
 
-fn standard_dirs() -> Vec<PathBuf> {
+fn standard_postgres_bin_dirs() -> Vec<PathBuf> {
     let mut found = Vec::new();
     for (above, prefix, below) in STANDARD_LOCATIONS {
         let fits =
             |path: &PathBuf| path.file_name().and_then(OsStr::to_str).is_some_and(|name| name.starts_with(prefix));
-        let versions = entries(Path::new(above)).filter(fits);
+        let versions = dir_entry_paths(Path::new(above)).filter(fits);
         found.extend(versions.map(|version| version.join(below)).filter(|dir| dir.is_dir()));
     }
     found.sort();
     found
 }
 
-fn not_found(wanted: VersionRequirement, seen: &[String], named: bool) -> RuntimeError {
+fn postgres_not_found_error(
+    wanted: VersionRequirement,
+    search_notes: &[String],
+    pg_bin_was_given: bool,
+) -> RuntimeError {
     let version = match wanted {
         VersionRequirement { exact: Some(major), .. } => format!(" {major}"),
         VersionRequirement { minimum: Some(major), .. } => format!(" {major} or newer"),
         VersionRequirement { .. } => String::new(),
     };
-    let searched = if seen.is_empty() {
+    let searched = if search_notes.is_empty() {
         "PATH and the usual directories of distributions hold none".to_owned()
     } else {
-        format!("looked at {}", seen.join("; "))
+        format!("looked at {}", search_notes.join("; "))
     };
     let hint = "name the directory that holds `postgres` and `initdb`, e.g. --pg-bin /usr/lib/postgresql/17/bin";
-    RuntimeError { what: format!("find PostgreSQL{version}"), why: searched, hint: named.then(|| hint.to_owned()) }
+    RuntimeError {
+        what: format!("find PostgreSQL{version}"),
+        why: searched,
+        hint: pg_bin_was_given.then(|| hint.to_owned()),
+    }
 }
 
 /// The command that installs PostgreSQL here, or another way to get it. Asks the package manager, which is slow.
 pub fn how_to_install(wanted: VersionRequirement) -> String {
-    if let Some(command) = install::postgres(wanted.exact.or(wanted.minimum)) {
+    if let Some(command) = install::postgres_install_command(wanted.exact.or(wanted.minimum)) {
         command
-    } else if wanted.is_known() {
+    } else if wanted.accepts_any_supported_version() {
         "install micromamba: replab lets it fetch PostgreSQL".to_owned()
     } else {
         "ask for another version: --postgres 18".to_owned()

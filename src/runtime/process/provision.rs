@@ -7,29 +7,30 @@ use futures_util::future::join_all;
 
 use super::directories::{self, create_dir, create_private_dir};
 use super::node::ProcessNode;
-use super::{ProcessErrorContext, ProcessRuntime, blocking, clean, copy, failed, template};
+use super::{ProcessErrorContext, ProcessRuntime, clean, copy, run_blocking, runtime_error, template};
 use crate::model::NodeName;
-use crate::runtime::provision::is_own_failure;
+use crate::runtime::provision::is_server_error_exit_code;
 use crate::runtime::{
-    DataOrigin, JobOutput, NodeFile, NodeJob, NodePath, Power, ProgressSender, Provision, Result, TemplateSpec, locked,
+    DataOrigin, JobOutput, NodeFile, NodeJob, NodePath, Power, ProgressSender, Provision, Result, TemplateSpec,
+    lock_ignoring_poison,
 };
 
 /// This many destroyed nodes stay until the end of the lab, because deleting files slows down creating new ones for minutes.
 const TRASH_COUNT: usize = 10;
 
 impl Provision for ProcessRuntime {
-    async fn prepare(&self, templates: &[TemplateSpec], progress: &ProgressSender) -> Result<()> {
+    async fn prepare_templates(&self, templates: &[TemplateSpec], progress: &ProgressSender) -> Result<()> {
         let mut ready = Vec::new();
         for template in templates {
-            ready.push(template::prepare(&self.machine, template, progress).await?);
+            ready.push(template::find_or_build_template(&self.machine, template, progress).await?);
         }
-        *locked(&self.templates) = ready;
+        *lock_ignoring_poison(&self.templates) = ready;
         Ok(())
     }
 
     async fn create(&self, node: &NodeName, origin: DataOrigin, files: &[NodeFile]) -> Result<()> {
         let new = self.add_node(node)?;
-        let filled = self.fill_dirs(&new, origin, files).await;
+        let filled = self.populate_node_dirs(&new, origin, files).await;
         if filled.is_err() {
             self.forget_node(node);
             if let Err(error) = self.move_to_trash(&new) {
@@ -39,8 +40,8 @@ impl Provision for ProcessRuntime {
         filled
     }
 
-    async fn put(&self, node: &NodeName, files: &[NodeFile]) -> Result<()> {
-        self.node(node)?.put(files).await
+    async fn write_files(&self, node: &NodeName, files: &[NodeFile]) -> Result<()> {
+        self.node(node)?.write_files(files).await
     }
 
     async fn read(&self, node: &NodeName, node_path: &NodePath) -> Result<Option<String>> {
@@ -49,21 +50,21 @@ impl Provision for ProcessRuntime {
 
     async fn run(&self, node: &NodeName, job: &NodeJob) -> Result<JobOutput> {
         let node = self.node(node)?;
-        node.put(&job.before).await?;
+        node.write_files(&job.before).await?;
         let done = node.run(job).await?;
         if done.code == Some(0) {
-            node.put(&job.after).await?;
+            node.write_files(&job.after).await?;
         }
         Ok(done)
     }
 
-    async fn start_to_rework(&self, node: &NodeName, files: &[NodeFile]) -> Result<()> {
-        self.put(node, files).await?;
+    async fn start_temporarily(&self, node: &NodeName, files: &[NodeFile]) -> Result<()> {
+        self.write_files(node, files).await?;
         self.start(node).await
     }
 
-    async fn has_failed(&self, node: &NodeName) -> Result<bool> {
-        Ok(self.node(node)?.exit_code().is_some_and(is_own_failure))
+    async fn has_server_exited_with_error(&self, node: &NodeName) -> Result<bool> {
+        Ok(self.node(node)?.exit_code().is_some_and(is_server_error_exit_code))
     }
 
     async fn destroy(&self, node: &NodeName) -> Result<()> {
@@ -75,16 +76,16 @@ impl Provision for ProcessRuntime {
     }
 
     async fn destroy_all(&self) -> Result<()> {
-        let nodes: Vec<Arc<ProcessNode>> = locked(&self.nodes).values().cloned().collect();
+        let nodes: Vec<Arc<ProcessNode>> = lock_ignoring_poison(&self.nodes).values().cloned().collect();
         let killed: Result<Vec<_>> =
             join_all(nodes.iter().map(|node| node.kill_and_lock())).await.into_iter().collect();
         let _idle = killed?;
-        locked(&self.nodes).clear();
+        lock_ignoring_poison(&self.nodes).clear();
         let lab = self.lab.clone();
-        blocking("remove the lab's directory", move || clean::remove_lab_dir(&lab)).await?
+        run_blocking("remove the lab's directory", move || clean::remove_lab_dir(&lab)).await?
     }
 
-    fn keep_running(&self) {
+    fn keep_nodes_running_on_drop(&self) {
         self.kept.store(true, Ordering::Relaxed);
     }
 }
@@ -92,29 +93,29 @@ impl Provision for ProcessRuntime {
 impl ProcessRuntime {
     /// Registers a new node with a port of its own.
     fn add_node(&self, name: &NodeName) -> Result<Arc<ProcessNode>> {
-        let mut nodes = locked(&self.nodes);
+        let mut nodes = lock_ignoring_poison(&self.nodes);
         if nodes.contains_key(name) {
-            return Err(failed(format!("create {name}"), "there is a node of that name already"));
+            return Err(runtime_error(format!("create {name}"), "there is a node of that name already"));
         }
-        let port = locked(&self.machine.ports).claim()?;
+        let port = lock_ignoring_poison(&self.machine.ports).claim()?;
         let node = Arc::new(ProcessNode::new(self, name, port));
         nodes.insert(name.clone(), Arc::clone(&node));
         Ok(node)
     }
 
-    async fn fill_dirs(&self, node: &ProcessNode, origin: DataOrigin, files: &[NodeFile]) -> Result<()> {
+    async fn populate_node_dirs(&self, node: &ProcessNode, origin: DataOrigin, files: &[NodeFile]) -> Result<()> {
         let what = format!("create {}", node.name);
         let template = match origin {
             DataOrigin::Empty => None,
             DataOrigin::Template(number) => {
-                let template = locked(&self.templates).get(number).cloned();
-                Some(template.ok_or_else(|| failed(&what, "no template was prepared"))?)
+                let template = lock_ignoring_poison(&self.templates).get(number).cloned();
+                Some(template.ok_or_else(|| runtime_error(&what, "no template was prepared"))?)
             }
         };
         let (dirs, account) = (node.dirs.clone(), self.machine.account);
         // Whether the data directory is complete.
         let fill = move || {
-            create_dir(&dirs.root, account.open_mode())?;
+            create_dir(&dirs.root, account.parent_dir_mode())?;
             create_private_dir(&dirs.private, &account)?;
             match template {
                 Some(template) => {
@@ -123,10 +124,10 @@ impl ProcessRuntime {
                 None => create_private_dir(&dirs.data, &account).map(|()| true),
             }
         };
-        if !blocking(&what, fill).await?.failed(&what)? {
-            return Err(failed(what, "the template changed while it was copied").with_hint("try again"));
+        if !run_blocking(&what, fill).await?.failed(&what)? {
+            return Err(runtime_error(what, "the template changed while it was copied").with_hint("try again"));
         }
-        node.put(files).await
+        node.write_files(files).await
     }
 
     /// Moves a node's directory to the trash, which is deleted at the end of the lab, or from the oldest on when it holds too many.
@@ -136,7 +137,7 @@ impl ProcessRuntime {
         }
         let trash = self.lab.join("trash").join(format!("{}-{:08x}", node.name, fastrand::u32(..)));
         std::fs::rename(&node.dirs.root, &trash).failed(format!("destroy {}", node.name))?;
-        let mut waiting = locked(&self.trash);
+        let mut waiting = lock_ignoring_poison(&self.trash);
         waiting.push_back(trash);
         if waiting.len() > TRASH_COUNT
             && let Some(oldest) = waiting.pop_front()
@@ -151,8 +152,8 @@ impl ProcessRuntime {
     }
 
     fn forget_node(&self, node: &NodeName) {
-        if let Some(gone) = locked(&self.nodes).remove(node) {
-            locked(&self.machine.ports).release(gone.address().port());
+        if let Some(gone) = lock_ignoring_poison(&self.nodes).remove(node) {
+            lock_ignoring_poison(&self.machine.ports).release(gone.address().port());
         }
     }
 }

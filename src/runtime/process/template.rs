@@ -18,7 +18,7 @@ use super::directories::{
     self, LabFile, TEMPLATE_FILE, UNFINISHED_PREFIX, create_dir, create_private_dir, write_atomic,
 };
 use super::os_user::OsUser;
-use super::{Machine, ProcessErrorContext, blocking, failed, job, node, tree};
+use super::{Machine, ProcessErrorContext, job, node, run_blocking, runtime_error, tree};
 use crate::runtime::hash::{FNV_BASIS, fnv};
 use crate::runtime::{NodeJob, ProgressSender, Result, RuntimeError, TemplateSpec, owner};
 
@@ -53,13 +53,18 @@ pub struct CachedTemplate {
 }
 
 /// Finds the template in the cache, or builds it.
-pub async fn prepare(machine: &Machine, template: &TemplateSpec, progress: &ProgressSender) -> Result<CachedTemplate> {
+pub async fn find_or_build_template(
+    machine: &Machine,
+    template: &TemplateSpec,
+    progress: &ProgressSender,
+) -> Result<CachedTemplate> {
     let recipe =
         Recipe { edition: EDITION, version: machine.programs.version().to_owned(), template: template.clone() };
     let text = serde_json::to_string(&recipe).failed("describe the template")?;
-    let cache_path = directories::templates(&machine.dirs).join(format!("{:016x}", fnv(FNV_BASIS, text.as_bytes())));
+    let cache_path =
+        directories::templates_dir(&machine.dirs).join(format!("{:016x}", fnv(FNV_BASIS, text.as_bytes())));
     let (there, wanted) = (cache_path.clone(), recipe.clone());
-    if let Some(ready) = blocking("look for the template", move || find(&there, &wanted)).await? {
+    if let Some(ready) = run_blocking("look for the template", move || find_cached_template(&there, &wanted)).await? {
         return Ok(ready);
     }
     let pending = PendingTemplate::create(machine)?;
@@ -73,7 +78,7 @@ pub async fn prepare(machine: &Machine, template: &TemplateSpec, progress: &Prog
         pending.run_sql(&template.sql).await?;
     }
     report("putting it into the cache");
-    pending.finish(cache_path, recipe).await
+    pending.publish_to_cache(cache_path, recipe).await
 }
 
 /// From PostgreSQL 18 on, separate I/O workers read and write: three by default (19: two, and more on demand) for each of many small servers.
@@ -85,16 +90,16 @@ fn io_worker_conf(major: u32) -> &'static str {
     }
 }
 
-fn find(cache_path: &Path, wanted: &Recipe) -> Option<CachedTemplate> {
-    let TemplateFile { recipe, boot_id, size } = directories::read_marker(cache_path, TEMPLATE_FILE)?;
+fn find_cached_template(cache_path: &Path, wanted: &Recipe) -> Option<CachedTemplate> {
+    let TemplateFile { recipe, boot_id, size } = directories::read_json_in_own_dir(cache_path, TEMPLATE_FILE)?;
     let data = cache_path.join("data");
     (recipe == *wanted && boot_id == owner::boot_id() && size_of(&data).ok()? == size)
         .then_some(CachedTemplate { data, size })
 }
 
 /// "template for PostgreSQL 15.18", if this directory is a template of replab.
-pub fn name_of(cache_path: &Path) -> Option<String> {
-    let file: TemplateFile = directories::read_marker(cache_path, TEMPLATE_FILE)?;
+pub fn describe_cached_template(cache_path: &Path) -> Option<String> {
+    let file: TemplateFile = directories::read_json_in_own_dir(cache_path, TEMPLATE_FILE)?;
     Some(format!("template for PostgreSQL {}", file.recipe.version))
 }
 
@@ -131,8 +136,8 @@ impl<'a> PendingTemplate<'a> {
     fn create(machine: &'a Machine) -> Result<Self> {
         let what = "create a directory for the template";
         let name = format!("{UNFINISHED_PREFIX}{}-{:08x}", machine.owner.lab, fastrand::u32(..));
-        let dir = directories::templates(&machine.dirs).join(name);
-        create_dir(&dir, machine.account.open_mode()).failed(what)?;
+        let dir = directories::templates_dir(&machine.dirs).join(name);
+        create_dir(&dir, machine.account.parent_dir_mode()).failed(what)?;
         LabFile::write(&machine.owner, &dir)?;
         let pending = Self { machine, data: dir.join("data"), sockets: dir.join("s"), dir };
         for path in [&pending.data, &pending.sockets] {
@@ -141,14 +146,14 @@ impl<'a> PendingTemplate<'a> {
         Ok(pending)
     }
 
-    async fn call(&self, program: &str, args: &[&str]) -> Result<()> {
+    async fn run_postgres_program(&self, program: &str, args: &[&str]) -> Result<()> {
         let args = args.iter().map(|arg| (*arg).to_owned()).collect();
         let job = NodeJob { program: program.to_owned(), args, limit: TIMEOUT, ..NodeJob::default() };
         let output = job::run(self.machine, job, &self.data).await?;
         if output.code == Some(0) {
             return Ok(());
         }
-        Err(failed(format!("build the template with {program}"), output.output))
+        Err(runtime_error(format!("build the template with {program}"), output.output))
     }
 
     async fn initdb(&self, template: &TemplateSpec) -> Result<()> {
@@ -160,7 +165,7 @@ impl<'a> PendingTemplate<'a> {
             args.push("-k");
         }
         args.extend(template.initdb.iter().map(String::as_str));
-        self.call("initdb", &args).await
+        self.run_postgres_program("initdb", &args).await
     }
 
     /// Runs the SQL on a temporary server that listens on a private socket only.
@@ -178,19 +183,19 @@ impl<'a> PendingTemplate<'a> {
         };
         let script = self.sockets.join("template.sql");
         write_atomic(&script, sql.as_bytes(), 0o600, Some(&self.machine.account)).failed(what)?;
-        let child = self.start(sockets).failed("start the template's server")?;
+        let child = self.start_temporary_server(sockets).failed("start the template's server")?;
         let mut server = TemporaryServer { child, data: &self.data };
         self.wait_until_ready(&mut server).await?;
         let (script, sockets) = (script.to_string_lossy(), sockets.to_string_lossy());
         let options = ["-X", "-q", "-v", "ON_ERROR_STOP=1", "-U", "postgres", "-d", "postgres", "-p", "5432"];
-        self.call("psql", &[&options[..], &["-f", &script, "-h", &sockets]].concat()).await?;
+        self.run_postgres_program("psql", &[&options[..], &["-f", &script, "-h", &sockets]].concat()).await?;
         self.stop(&mut server).await
     }
 
-    fn start(&self, sockets: &Path) -> io::Result<Child> {
-        let sockets = format!("unix_socket_directories={}", node::quoted(sockets));
+    fn start_temporary_server(&self, socket_dir: &Path) -> io::Result<Child> {
+        let sockets = format!("unix_socket_directories={}", node::quote_socket_dir(socket_dir));
         let alone = ["listen_addresses=", "port=5432", "fsync=off", "synchronous_standby_names=", "archive_mode=off"];
-        let mut command = self.machine.server(&self.data, &[&alone[..], &[&sockets]].concat());
+        let mut command = self.machine.postgres_command(&self.data, &[&alone[..], &[&sockets]].concat());
         let log = fs::File::create(self.dir.join("log"))?;
         command.stdout(log.try_clone()?).stderr(log).spawn()
     }
@@ -199,7 +204,7 @@ impl<'a> PendingTemplate<'a> {
     async fn wait_until_ready(&self, server: &mut TemporaryServer<'_>) -> Result<()> {
         let what = "start the template's server";
         let deadline = Instant::now() + TIMEOUT;
-        while tree::lock_file(&self.data).is_none_or(|lock| lock.status != "ready") {
+        while tree::read_postmaster_pid(&self.data).is_none_or(|lock| lock.status != "ready") {
             if server.child.try_wait().failed(what)?.is_some() || Instant::now() >= deadline {
                 return Err(self.error_with_log(what));
             }
@@ -210,7 +215,8 @@ impl<'a> PendingTemplate<'a> {
 
     async fn stop(&self, server: &mut TemporaryServer<'_>) -> Result<()> {
         let what = "stop the template's server";
-        let asked = tree::Process::with_id(server.child.id().cast_signed()).is_some_and(|one| one.signal(Signal::INT));
+        let asked =
+            tree::Process::with_id(server.child.id().cast_signed()).is_some_and(|one| one.try_signal(Signal::INT));
         let deadline = Instant::now() + TIMEOUT;
         loop {
             match server.child.try_wait().failed(what)? {
@@ -221,16 +227,16 @@ impl<'a> PendingTemplate<'a> {
         }
     }
 
-    fn error_with_log(&self, what: &str) -> RuntimeError {
+    fn error_with_log(&self, operation: &str) -> RuntimeError {
         let log = fs::read_to_string(self.dir.join("log")).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
-        failed(what, lines[lines.len().saturating_sub(8)..].join("\n"))
+        runtime_error(operation, lines[lines.len().saturating_sub(8)..].join("\n"))
     }
 
-    async fn finish(&self, cache_path: PathBuf, recipe: Recipe) -> Result<CachedTemplate> {
+    async fn publish_to_cache(&self, cache_path: PathBuf, recipe: Recipe) -> Result<CachedTemplate> {
         let what = "put the template into the cache";
         let (dir, account) = (self.dir.clone(), self.machine.account);
-        blocking(what, move || move_into_cache(&dir, &cache_path, recipe, &account)).await?.failed(what)
+        run_blocking(what, move || move_into_cache(&dir, &cache_path, recipe, &account)).await?.failed(what)
     }
 }
 
@@ -240,12 +246,12 @@ fn move_into_cache(dir: &Path, cache_path: &Path, recipe: Recipe, account: &OsUs
     write_atomic(&data.join("pg_hba.conf"), recipe.template.hba.as_bytes(), 0o600, Some(account))?;
     drop(fs::remove_file(data.join("postmaster.opts")));
     remove_rebuildable_files(&data)?;
-    create_dir(&staged, account.open_mode())?;
+    create_dir(&staged, account.parent_dir_mode())?;
     let file = TemplateFile { size: size_of(&data)?, boot_id: owner::boot_id(), recipe };
     write_atomic(&staged.join(TEMPLATE_FILE), &serde_json::to_vec_pretty(&file)?, 0o600, None)?;
     fs::rename(&data, staged.join("data"))?;
     if fs::rename(&staged, cache_path).is_err() {
-        if let Some(theirs) = find(cache_path, &file.recipe) {
+        if let Some(theirs) = find_cached_template(cache_path, &file.recipe) {
             return Ok(theirs);
         }
         // The existing one is damaged or from another boot: replace it.
@@ -257,7 +263,7 @@ fn move_into_cache(dir: &Path, cache_path: &Path, recipe: Recipe, account: &OsUs
 
 impl Drop for PendingTemplate<'_> {
     fn drop(&mut self) {
-        tree::kill(&self.data, KILL_TIMEOUT);
+        tree::try_kill_all(&self.data, KILL_TIMEOUT);
         tree::release_shared_memory(&self.data);
         if let Err(error) = directories::remove_lab(&self.dir) {
             tracing::warn!(%error, dir = %self.dir.display(), "the template's temporary directory stays");
@@ -273,7 +279,7 @@ struct TemporaryServer<'a> {
 
 impl Drop for TemporaryServer<'_> {
     fn drop(&mut self) {
-        if matches!(self.child.try_wait(), Ok(None)) && tree::kill(self.data, KILL_TIMEOUT) {
+        if matches!(self.child.try_wait(), Ok(None)) && tree::try_kill_all(self.data, KILL_TIMEOUT) {
             drop(self.child.wait());
         }
     }

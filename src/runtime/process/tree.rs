@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::runtime::entries;
+use crate::runtime::dir_entry_paths;
 use crate::runtime::owner::ProcStat;
 
 const POLL: Duration = Duration::from_millis(1);
@@ -30,7 +30,11 @@ pub struct Process {
 impl Process {
     /// The process with this id, if it is alive.
     pub fn with_id(pid: i32) -> Option<Self> {
-        if cfg!(target_os = "linux") { from_proc(pid) } else { from_ps().into_iter().find(|one| one.pid == pid) }
+        if cfg!(target_os = "linux") {
+            from_proc(pid)
+        } else {
+            list_processes_from_ps().into_iter().find(|one| one.pid == pid)
+        }
     }
 
     fn is_stopped(&self) -> bool {
@@ -38,7 +42,7 @@ impl Process {
     }
 
     /// Sends a signal if this is still the same process; false if it is gone or the signal was refused.
-    pub fn signal(&self, signal: Signal) -> bool {
+    pub fn try_signal(&self, signal: Signal) -> bool {
         Pid::from_raw(self.pid).is_some_and(|pid| send(pid, self, signal))
     }
 }
@@ -64,11 +68,11 @@ fn send(pid: Pid, _process: &Process, signal: Signal) -> bool {
 }
 
 /// All processes in this data directory and their descendants, the postmaster first.
-pub fn of(data: &Path) -> Vec<Process> {
-    let all = if cfg!(target_os = "linux") { all_in_proc() } else { from_ps() };
+pub fn processes_in_data_dir(data_dir: &Path) -> Vec<Process> {
+    let all = if cfg!(target_os = "linux") { list_processes_from_proc() } else { list_processes_from_ps() };
     let mut inside: BTreeSet<i32> = all
         .iter()
-        .filter(|one| is_program(&one.stat.name) && has_working_dir(one.pid, data))
+        .filter(|one| is_postgres_program(&one.stat.name) && has_working_dir(one.pid, data_dir))
         .map(|one| one.pid)
         .collect();
     while let Some(child) = all.iter().find(|one| inside.contains(&one.stat.parent) && !inside.contains(&one.pid)) {
@@ -80,30 +84,32 @@ pub fn of(data: &Path) -> Vec<Process> {
 }
 
 /// Only PostgreSQL's own programs count: a user's shell may be in a data directory too.
-fn is_program(name: &str) -> bool {
+fn is_postgres_program(name: &str) -> bool {
     let name = name.rsplit('/').next().unwrap_or(name);
     name == "postgres" || name == "initdb" || name.starts_with("pg_")
 }
 
-fn has_working_dir(pid: i32, data: &Path) -> bool {
+fn has_working_dir(pid: i32, data_dir: &Path) -> bool {
     if !cfg!(target_os = "linux") {
-        return lock_file(data).is_some_and(|lock| lock.pid == pid);
+        return read_postmaster_pid(data_dir).is_some_and(|lock| lock.pid == pid);
     }
-    let (Ok(there), Ok(here)) = (fs::metadata(format!("/proc/{pid}/cwd")), fs::metadata(data)) else { return false };
+    let (Ok(there), Ok(here)) = (fs::metadata(format!("/proc/{pid}/cwd")), fs::metadata(data_dir)) else {
+        return false;
+    };
     (there.dev(), there.ino()) == (here.dev(), here.ino())
 }
 
-fn all_in_proc() -> Vec<Process> {
-    let ids = entries(Path::new("/proc")).filter_map(|path| path.file_name()?.to_str()?.parse().ok());
+fn list_processes_from_proc() -> Vec<Process> {
+    let ids = dir_entry_paths(Path::new("/proc")).filter_map(|path| path.file_name()?.to_str()?.parse().ok());
     ids.filter_map(from_proc).collect()
 }
 
 fn from_proc(pid: i32) -> Option<Process> {
-    ProcStat::of_living(pid).map(|stat| Process { pid, stat })
+    ProcStat::read_if_alive(pid).map(|stat| Process { pid, stat })
 }
 
 /// For systems without /proc: `ps`, which reports no start time that could be compared.
-fn from_ps() -> Vec<Process> {
+fn list_processes_from_ps() -> Vec<Process> {
     let output = Command::new("ps").args(["-A", "-o", "pid=,ppid=,stat=,comm="]).output();
     let text = output.map(|out| String::from_utf8_lossy(&out.stdout).into_owned()).unwrap_or_default();
     let read = |line: &str| {
@@ -117,27 +123,27 @@ fn from_ps() -> Vec<Process> {
 }
 
 /// Stops every process in the directory, the postmaster first, so that it forks no new one. False if there is none, or if some didn't stop in time.
-pub fn freeze(data: &Path, limit: Duration) -> bool {
-    signal_all(data, Signal::STOP, limit)
+pub fn try_freeze_all(data_dir: &Path, limit: Duration) -> bool {
+    signal_all_until_effective(data_dir, Signal::STOP, limit)
 }
 
 /// Lets every process in the directory continue, the postmaster last. False if there is none, or if some stay stopped.
-pub fn thaw(data: &Path, limit: Duration) -> bool {
-    signal_all(data, Signal::CONT, limit)
+pub fn try_thaw_all(data_dir: &Path, limit: Duration) -> bool {
+    signal_all_until_effective(data_dir, Signal::CONT, limit)
 }
 
 /// Sends SIGSTOP or SIGCONT until it has taken effect in every process.
-fn signal_all(data: &Path, signal: Signal, limit: Duration) -> bool {
+fn signal_all_until_effective(data_dir: &Path, signal: Signal, limit: Duration) -> bool {
     let (stops, mut seen_any) = (signal == Signal::STOP, false);
-    let done = until(limit, || {
-        let mut tree = of(data);
+    let done = poll_until(limit, || {
+        let mut tree = processes_in_data_dir(data_dir);
         seen_any = !tree.is_empty();
         tree.retain(|one| one.is_stopped() != stops);
         if !stops {
             tree.reverse();
         }
         for one in &tree {
-            one.signal(signal);
+            one.try_signal(signal);
         }
         tree.is_empty()
     });
@@ -146,15 +152,15 @@ fn signal_all(data: &Path, signal: Signal, limit: Duration) -> bool {
 
 /// Kills every process in the directory. The postmaster is stopped first, so that it neither forks nor cleans up meanwhile. Also
 /// removes the shared memory that the processes had mapped. False if some were still there at the limit.
-pub fn kill(data: &Path, limit: Duration) -> bool {
-    let Some(postmaster) = of(data).into_iter().next() else { return true };
-    postmaster.signal(Signal::STOP);
+pub fn try_kill_all(data_dir: &Path, limit: Duration) -> bool {
+    let Some(postmaster) = processes_in_data_dir(data_dir).into_iter().next() else { return true };
+    postmaster.try_signal(Signal::STOP);
     let mut segments = BTreeSet::new();
-    let gone = until(limit, || {
-        let tree = of(data);
-        segments.extend(tree.iter().flat_map(|one| mapped_segments(one.pid)));
+    let gone = poll_until(limit, || {
+        let tree = processes_in_data_dir(data_dir);
+        segments.extend(tree.iter().flat_map(|one| mapped_shared_memory_files(one.pid)));
         for one in tree.iter().rev() {
-            one.signal(Signal::KILL);
+            one.try_signal(Signal::KILL);
         }
         tree.is_empty()
     });
@@ -169,7 +175,7 @@ pub fn kill(data: &Path, limit: Duration) -> bool {
 }
 
 /// Tries until `done` or the time is up; the last try is always after the limit.
-fn until(limit: Duration, mut done: impl FnMut() -> bool) -> bool {
+fn poll_until(limit: Duration, mut done: impl FnMut() -> bool) -> bool {
     let deadline = Instant::now() + limit;
     loop {
         let late = Instant::now() >= deadline;
@@ -184,7 +190,7 @@ fn until(limit: Duration, mut done: impl FnMut() -> bool) -> bool {
 }
 
 /// PostgreSQL's shared memory segments that this process has mapped. After SIGKILL only a new server in the same directory would remove them.
-fn mapped_segments(pid: i32) -> Vec<PathBuf> {
+fn mapped_shared_memory_files(pid: i32) -> Vec<PathBuf> {
     let maps = fs::read_to_string(format!("/proc/{pid}/maps")).unwrap_or_default();
     let path = |line: &str| line.find("/dev/shm/PostgreSQL.").map(|at| PathBuf::from(line[at..].trim_end()));
     maps.lines().filter_map(path).filter(|path| path.parent() == Some(Path::new("/dev/shm"))).collect()
@@ -204,8 +210,8 @@ pub struct LockFile {
 }
 
 /// Reads `postmaster.pid`; None if there is none.
-pub fn lock_file(data: &Path) -> Option<LockFile> {
-    let text = fs::read_to_string(data.join("postmaster.pid")).ok()?;
+pub fn read_postmaster_pid(data_dir: &Path) -> Option<LockFile> {
+    let text = fs::read_to_string(data_dir.join("postmaster.pid")).ok()?;
     let lines: Vec<&str> = text.lines().collect();
     let memory = lines.get(6).and_then(|line| line.split_whitespace().collect::<Vec<_>>().try_into().ok());
     Some(LockFile {
@@ -217,13 +223,13 @@ pub fn lock_file(data: &Path) -> Option<LockFile> {
 }
 
 /// Removes the small System V segment of a killed server whose directory is about to go, if it is that very segment and no process is attached.
-pub fn release_shared_memory(data: &Path) {
-    let Some(LockFile { pid, shared_memory: Some((key, id)), .. }) = lock_file(data) else { return };
+pub fn release_shared_memory(data_dir: &Path) {
+    let Some(LockFile { pid, shared_memory: Some((key, id)), .. }) = read_postmaster_pid(data_dir) else { return };
     let pid = pid.to_string();
     let is_orphan = match fs::read_to_string("/proc/sysvipc/shm") {
-        Ok(table) => has_row(&table, &[(0, &key), (1, &id), (4, &pid), (6, "0")]),
-        Err(_) if cfg!(target_os = "linux") => is_orphan_in_linux_ipcs(&ipcs(&["-m", "-i", &id]), &pid),
-        Err(_) => is_orphan_in_bsd_ipcs(&ipcs(&["-m", "-o", "-p"]), &id, &pid),
+        Ok(table) => has_row_with_cells(&table, &[(0, &key), (1, &id), (4, &pid), (6, "0")]),
+        Err(_) if cfg!(target_os = "linux") => is_orphan_in_linux_ipcs(&run_ipcs(&["-m", "-i", &id]), &pid),
+        Err(_) => is_orphan_in_bsd_ipcs(&run_ipcs(&["-m", "-o", "-p"]), &id, &pid),
     };
     if is_orphan {
         let removed = Command::new("ipcrm").args(["-m", &id]).output();
@@ -232,7 +238,7 @@ pub fn release_shared_memory(data: &Path) {
 }
 
 /// The output of `ipcs`; empty if it can't be run.
-fn ipcs(options: &[&str]) -> String {
+fn run_ipcs(options: &[&str]) -> String {
     let output = Command::new("ipcs").args(options).env("LC_ALL", "C").output();
     output.map(|out| String::from_utf8_lossy(&out.stdout).into_owned()).unwrap_or_default()
 }
@@ -244,22 +250,22 @@ fn is_orphan_in_linux_ipcs(details: &str, pid: &str) -> bool {
 }
 
 /// The same for a table with the columns `T ID KEY MODE OWNER GROUP NATTCH CPID LPID`.
-fn is_orphan_in_bsd_ipcs(table: &str, id: &str, pid: &str) -> bool {
-    has_row(table, &[(1, id), (6, "0"), (7, pid)])
+fn is_orphan_in_bsd_ipcs(table: &str, segment_id: &str, pid: &str) -> bool {
+    has_row_with_cells(table, &[(1, segment_id), (6, "0"), (7, pid)])
 }
 
 /// Whether one row has all these values, each in its column.
-fn has_row(table: &str, cells: &[(usize, &str)]) -> bool {
+fn has_row_with_cells(table: &str, cells: &[(usize, &str)]) -> bool {
     table.lines().any(|row| cells.iter().all(|&(column, value)| row.split_whitespace().nth(column) == Some(value)))
 }
 
 /// Removes a killed server's lock file if another process has its id by now: PostgreSQL would refuse to
 /// start. Call it only when no process works there.
-pub fn clear_stale_lock(data: &Path) {
-    let Some(lock) = lock_file(data) else { return };
+pub fn clear_stale_lock(data_dir: &Path) {
+    let Some(lock) = read_postmaster_pid(data_dir) else { return };
     if Process::with_id(lock.pid).is_some()
-        && of(data).is_empty()
-        && let Err(error) = fs::remove_file(data.join("postmaster.pid"))
+        && processes_in_data_dir(data_dir).is_empty()
+        && let Err(error) = fs::remove_file(data_dir.join("postmaster.pid"))
     {
         tracing::warn!(%error, "a stale postmaster.pid could not be removed");
     }
@@ -272,12 +278,12 @@ mod tests {
     #[test]
     fn only_postgres_programs_count() {
         for (name, counts) in [("postgres", true), ("pg_basebackup", true), ("bash", false), ("vim", false)] {
-            assert_eq!(is_program(name), counts, "{name}");
+            assert_eq!(is_postgres_program(name), counts, "{name}");
         }
         let dir = tempfile::tempdir().expect("a directory");
-        assert!(of(dir.path()).is_empty());
-        assert!(kill(dir.path(), Duration::ZERO));
-        assert!(!freeze(dir.path(), Duration::ZERO));
+        assert!(processes_in_data_dir(dir.path()).is_empty());
+        assert!(try_kill_all(dir.path(), Duration::ZERO));
+        assert!(!try_freeze_all(dir.path(), Duration::ZERO));
     }
 
     #[test]
@@ -285,7 +291,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let text = "123\n/data\n1763906400\n5432\n/sock\n127.0.0.1\n  5432001    98304\nready   \n";
         fs::write(dir.path().join("postmaster.pid"), text).expect("written");
-        let lock = lock_file(dir.path()).expect("read");
+        let lock = read_postmaster_pid(dir.path()).expect("read");
         assert_eq!((lock.pid, lock.status.as_str()), (123, "ready"));
         assert_eq!(lock.shared_memory, Some(("5432001".to_owned(), "98304".to_owned())));
     }
@@ -294,7 +300,7 @@ mod tests {
     fn reused_pid_is_not_signalled() {
         let me = Process::with_id(std::process::id().cast_signed()).expect("this process");
         if cfg!(target_os = "linux") {
-            assert!(!Process { stat: ProcStat { start: me.stat.start + 1, ..me.stat }, ..me }.signal(Signal::CONT));
+            assert!(!Process { stat: ProcStat { start: me.stat.start + 1, ..me.stat }, ..me }.try_signal(Signal::CONT));
         }
     }
 

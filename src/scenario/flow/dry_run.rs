@@ -41,20 +41,20 @@ impl DryRun {
         let all_nodes = topology.nodes.iter().map(|plan| plan.name.clone()).collect();
         let mut run = Self { all_nodes, ..Self::default() };
         let opening = LabConfig { topology: topology.clone(), ..LabConfig::default() };
-        run.send(Msg::Open(Box::new(opening)));
+        run.update_model(Msg::Open(Box::new(opening)));
         run.nodes_mut().for_each(|node| node.state = NodeState::Running);
-        run.sample_nodes();
+        run.fake_node_samples();
         run
     }
 
     /// The nodes that exist now.
-    pub fn names(&self) -> impl Iterator<Item = &NodeName> {
-        self.lab.groups.iter().flat_map(Group::names)
+    pub fn node_names(&self) -> impl Iterator<Item = &NodeName> {
+        self.lab.groups.iter().flat_map(Group::node_names)
     }
 
     /// Whether the node certainly runs.
-    pub fn runs(&self, name: &NodeName) -> bool {
-        self.lab.groups.iter().filter_map(|group| group.node(name)).any(Node::runs)
+    pub fn is_certainly_running(&self, name: &NodeName) -> bool {
+        self.lab.groups.iter().filter_map(|group| group.node(name)).any(Node::is_running)
     }
 
     /// Whether `heal` certainly has nothing to do.
@@ -63,26 +63,26 @@ impl DryRun {
     }
 
     /// Plays a command, whatever the lab would say to it. If it `may_fail`, its effect is unknown afterwards.
-    pub fn play(&mut self, command: &Command, may_fail: bool) {
-        if let Some(parts) = command.expand(&self.lab.shared.regions) {
-            return parts.iter().for_each(|part| self.play(part, may_fail));
+    pub fn simulate_command(&mut self, command: &Command, may_fail: bool) {
+        if let Some(parts) = command.expand_region_to_nodes(&self.lab.shared.regions) {
+            return parts.iter().for_each(|part| self.simulate_command(part, may_fail));
         }
         if let Some(sql) = command.sql() {
-            return self.run_sql(sql);
+            return self.simulate_sql(sql);
         }
         let (facts, was_watched, links) = (command.facts(), self.has_auto_failover(), self.lab.shared.links.clone());
         if *command == Command::HEAL {
-            self.before_heal();
+            self.prepare_states_for_heal();
         }
         self.all_nodes.extend(facts.creates.clone());
         if facts.keeps_running_primary {
-            self.before_choice_of_primary(&facts);
+            self.update_primary_uncertainty(&facts);
         }
         if !(may_fail && matches!(facts.process_effect, Some((ProcessEffect::IsRemoved, _)))) {
             let effects = routing::start_unchecked(&mut self.lab, command);
-            self.answer_all(effects);
+            self.simulate_effects(effects);
         }
-        self.sample_nodes();
+        self.fake_node_samples();
         if facts.observed_on == NodeScope::AllNodes
             && (facts.repoints || facts.primary_effect == PrimaryEffect::Changes)
         {
@@ -91,15 +91,15 @@ impl DryRun {
         }
         let changed_links = links != self.lab.shared.links;
         // Automatic failover kills and promotes nodes on its own.
-        let is_fault = facts.victim().is_some() || (changed_links && !self.lab.shared.links.is_healthy());
+        let is_fault = facts.node_taken_down().is_some() || (changed_links && !self.lab.shared.links.is_healthy());
         let may_fail_over = self.has_auto_failover() && (is_fault || !was_watched);
-        let is_open = facts.names.is_empty() || (may_fail && command.promotes().is_none());
+        let is_open = facts.names.is_empty() || (may_fail && command.promoted_standby().is_none());
         if may_fail_over || (facts.primary_effect == PrimaryEffect::Changes && is_open) {
-            self.forget_primary();
+            self.mark_primary_unknown();
         }
         if may_fail {
             self.knows_primary &= facts.primary_effect != PrimaryEffect::Changes;
-            facts.names.iter().chain(&facts.creates).for_each(|name| self.forget_node(name));
+            facts.names.iter().chain(&facts.creates).for_each(|name| self.mark_node_unknown(name));
             self.knows_links &= !changed_links;
         }
         let is_of_server = |fault: &Fault| matches!(fault, Fault::Down(_) | Fault::ReplayPaused(_) | Fault::Rival(_));
@@ -107,10 +107,10 @@ impl DryRun {
     }
 
     /// SQL can promote a standby, and pause or resume its replay.
-    pub fn run_sql(&mut self, sql: &Sql) {
+    pub fn simulate_sql(&mut self, sql: &Sql) {
         let text = sql.text.to_ascii_lowercase();
         if text.contains("pg_promote") {
-            self.change(&sql.node, |node| (node.sample, node.upstream) = (None, None));
+            self.modify_node(&sql.node, |node| (node.sample, node.upstream) = (None, None));
         } else if !text.contains("pg_wal_replay_") {
             return;
         }
@@ -119,62 +119,62 @@ impl DryRun {
     }
 
     /// A condition that a lesson waits for or expects holds from then on: the learner may have made it true.
-    pub fn learn(&mut self, condition: &Condition) {
+    pub fn assume_condition_holds(&mut self, condition: &Condition) {
         let word = condition.expected_word();
         self.has_waited = true;
-        match (condition.quantity(), condition.node(), word) {
-            ("state", Some(n), Some("frozen")) => self.change(n, |node| node.state = NodeState::Frozen),
-            ("state", Some(n), Some("down")) => self.change(n, |node| node.state = NodeState::Exited(None)),
-            ("state", Some(n), Some("running")) => self.change(n, |node| node.state = NodeState::Running),
+        match (condition.quantity_name(), condition.node(), word) {
+            ("state", Some(n), Some("frozen")) => self.modify_node(n, |node| node.state = NodeState::Frozen),
+            ("state", Some(n), Some("down")) => self.modify_node(n, |node| node.state = NodeState::Exited(None)),
+            ("state", Some(n), Some("running")) => self.modify_node(n, |node| node.state = NodeState::Running),
             ("state" | "link" | "reachable" | "idle", Some(n), _) => {
-                self.forget_states(|node| node.name == *n && !node.runs());
+                self.mark_states_unknown(|node| node.name == *n && !node.is_running());
             }
-            ("role", Some(n), Some("primary")) => self.learn_role(n, Role::Primary),
-            ("role", Some(n), Some(_)) => self.learn_role(n, Role::Standby),
-            ("replay_paused", Some(n), Some(word)) => self.set_replay(n, word == "yes"),
+            ("role", Some(n), Some("primary")) => self.assume_role(n, Role::Primary),
+            ("role", Some(n), Some(_)) => self.assume_role(n, Role::Standby),
+            ("replay_paused", Some(n), Some(word)) => self.assume_replay_paused(n, word == "yes"),
             ("primary", ..) => {
-                let named = self.names().find(|name| Some(name.as_str()) == word).cloned();
+                let named = self.node_names().find(|name| Some(name.as_str()) == word).cloned();
                 if !self.knows_primary || named.is_none() || self.lab.groups[0].primary != named {
-                    self.forget_primary();
+                    self.mark_primary_unknown();
                 }
-                if let Some((group, name)) = named.and_then(|name| Some((self.lab.group_of_node(&name)?, name))) {
+                if let Some((group, name)) = named.and_then(|name| Some((self.lab.group_index_of_node(&name)?, name))) {
                     (self.lab.groups[group].primary, self.knows_primary) = (Some(name), true);
-                    self.sample_nodes();
+                    self.fake_node_samples();
                 }
             }
-            ("primaries" | "handover" | "waits_for", ..) => self.forget_primary(),
+            ("primaries" | "handover" | "waits_for", ..) => self.mark_primary_unknown(),
             ("faults" | "streaming" | "lagging", ..) => {
-                self.forget_states(|node| !node.runs());
+                self.mark_states_unknown(|node| !node.is_running());
                 (self.unknown_replay, self.knows_links) = (self.all_nodes.clone(), false);
                 // A former primary may have rejoined. The lab's own gets its sample back.
                 self.nodes_mut().filter(|node| node.is_primary()).for_each(|node| node.sample = None);
-                self.sample_nodes();
+                self.fake_node_samples();
             }
             _ => {}
         }
     }
 
-    fn send(&mut self, msg: Msg) {
+    fn update_model(&mut self, msg: Msg) {
         let effects = update(&mut self.lab, Stamp(0), msg);
-        self.answer_all(effects);
+        self.simulate_effects(effects);
     }
 
-    fn answer_all(&mut self, effects: Vec<Effect>) {
+    fn simulate_effects(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             if let Effect::Run(id, action) = effect {
-                let result = Ok(self.answer(id, action));
-                self.send(Msg::Done(id, OpOutcome { result, steps: Vec::new() }));
+                let result = Ok(self.simulate_action_output(id, action));
+                self.update_model(Msg::Done(id, OpOutcome { result, steps: Vec::new() }));
             } else if let Effect::Exam(..) = effect {
                 // A trial breaks the cluster, and may leave it with another primary.
                 self.lab.shared.exam = None;
-                self.forget_primary();
+                self.mark_primary_unknown();
             }
         }
     }
 
     /// What ideal servers answer. They elect no node at a failover: who wins is unknown anyway.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the model itself knows what other actions change")]
-    fn answer(&mut self, id: OpId, action: Action) -> OpOutput {
+    fn simulate_action_output(&mut self, id: OpId, action: Action) -> OpOutput {
         match action {
             Action::BringUp(_) | Action::Reset(_) => {
                 (self.knows_primary, self.knows_links, self.may_be_broken) = (true, true, false);
@@ -187,7 +187,7 @@ impl DryRun {
                 let followed = Vec::from_iter(std::mem::replace(&mut self.knows_primary, true).then_some(old));
                 let may_step_down = |node: &&mut Node| followed.is_empty() && node.is_primary();
                 self.nodes_mut().filter(may_step_down).for_each(|node| node.sample = None);
-                self.send(Msg::Reached(id, Milestone::Open(node)));
+                self.update_model(Msg::Reached(id, Milestone::Open(node)));
                 let names = String::new();
                 return OpOutput::HandedOver(HandoverResult {
                     timeline: 1,
@@ -198,7 +198,7 @@ impl DryRun {
                 });
             }
             Action::Rejoin { node, source, .. } => {
-                self.set_replay(&node, false);
+                self.assume_replay_paused(&node, false);
                 let (method, only) = (RejoinedBy::Straight, Ok(WriteIds::default()));
                 return OpOutput::Rejoined(Rejoined {
                     source,
@@ -211,23 +211,23 @@ impl DryRun {
             }
             Action::Promote(node) => {
                 self.knows_primary = true;
-                self.set_replay(&node, false);
+                self.assume_replay_paused(&node, false);
             }
             Action::Power(PowerAction::Start | PowerAction::Restart, node) | Action::Raise { node, .. } => {
-                self.set_replay(&node, false)
+                self.assume_replay_paused(&node, false);
             }
             Action::File { node, file: "standby.signal", .. } => {
                 self.knows_primary &= self.lab.groups.iter().all(|group| group.primary.as_ref() != Some(&node));
-                self.change(&node, |node| node.sample = None);
+                self.modify_node(&node, |node| node.sample = None);
             }
-            Action::Replay { node, pause } => self.set_replay(&node, pause),
+            Action::Replay { node, pause } => self.assume_replay_paused(&node, pause),
             _ => {}
         }
         OpOutput::Plain
     }
 
     /// Gives a sample to each node whose role the model knows.
-    fn sample_nodes(&mut self) {
+    fn fake_node_samples(&mut self) {
         for group in &mut self.lab.groups {
             if group.primary_node().is_none() {
                 group.primary = group.nodes.first().map(|node| node.name.clone());
@@ -250,20 +250,20 @@ impl DryRun {
     }
 
     /// `heal` starts every node that is down, except a former primary.
-    fn before_heal(&mut self) {
+    fn prepare_states_for_heal(&mut self) {
         let knows_primary = self.knows_primary;
         let is_certain = |node: &Node| node.role().is_some_and(|role| role == Role::Standby || knows_primary);
-        self.forget_states(|node| node.is_down() && !is_certain(node));
+        self.mark_states_unknown(|node| node.is_down() && !is_certain(node));
         self.nodes_mut().for_each(|node| set_replay_paused(node, false));
         (self.knows_links, self.may_be_broken) = (true, false);
     }
 
     /// Which primary runs is unknown if a node is. If the lab's primary goes and no other is known, a learner has promoted one.
-    fn before_choice_of_primary(&mut self, facts: &CommandFacts) {
-        let model = self.lab.first();
+    fn update_primary_uncertainty(&mut self, facts: &CommandFacts) {
+        let model = self.lab.first_group();
         let goes = |node: &Node| facts.names.contains(&node.name) || node.is_down();
-        if self.knows_primary && model.primary_node().is_some_and(goes) && model.rivals().next().is_none() {
-            return self.forget_primary();
+        if self.knows_primary && model.primary_node().is_some_and(goes) && model.rival_primaries().next().is_none() {
+            return self.mark_primary_unknown();
         }
         self.knows_primary &= model.nodes.iter().all(|node| node.state != NodeState::Unknown && node.role().is_some());
     }
@@ -272,37 +272,37 @@ impl DryRun {
         self.lab.groups.iter().any(|group| group.detector.auto.is_some())
     }
 
-    fn learn_role(&mut self, name: &NodeName, role: Role) {
+    fn assume_role(&mut self, name: &NodeName, role: Role) {
         if role == Role::Standby && self.nodes_mut().any(|node| node.name == *name && node.is_primary()) {
-            self.forget_primary();
+            self.mark_primary_unknown();
         }
         if self.nodes_mut().any(|node| node.name == *name && node.role() != Some(role)) {
             self.knows_primary = false;
             self.nodes_mut().for_each(|node| node.upstream = None);
-            self.change(name, |node| set_role(node, role));
+            self.modify_node(name, |node| set_role(node, role));
         }
     }
 
-    fn set_replay(&mut self, name: &NodeName, paused: bool) {
+    fn assume_replay_paused(&mut self, name: &NodeName, paused: bool) {
         self.unknown_replay.remove(name);
-        self.change(name, |node| set_replay_paused(node, paused));
+        self.modify_node(name, |node| set_replay_paused(node, paused));
     }
 
     /// The primary may have changed. The new one isn't known, nor whether the old one was killed so that there is only one.
-    fn forget_primary(&mut self) {
+    fn mark_primary_unknown(&mut self) {
         let may_be_fenced = |node: &Node| !node.is_standby() || node.is_frozen();
-        self.forget_states(|node| !node.is_down() && may_be_fenced(node));
+        self.mark_states_unknown(|node| !node.is_down() && may_be_fenced(node));
         self.nodes_mut().for_each(|node| (node.sample, node.upstream) = (None, None));
         (self.unknown_replay, self.knows_primary, self.may_be_broken) = (self.all_nodes.clone(), false, true);
     }
 
-    fn forget_node(&mut self, name: &NodeName) {
+    fn mark_node_unknown(&mut self, name: &NodeName) {
         self.unknown_replay.insert(name.clone());
         self.ever_frozen.insert(name.clone());
-        self.change(name, |node| *node = Node { state: NodeState::Unknown, ..Node::new(name.clone(), None) });
+        self.modify_node(name, |node| *node = Node { state: NodeState::Unknown, ..Node::new(name.clone(), None) });
     }
 
-    fn forget_states(&mut self, is_unknown: impl Fn(&Node) -> bool) {
+    fn mark_states_unknown(&mut self, is_unknown: impl Fn(&Node) -> bool) {
         for node in self.lab.groups.iter_mut().flat_map(|group| &mut group.nodes).filter(|node| is_unknown(node)) {
             self.ever_frozen.extend((node.is_frozen()).then(|| node.name.clone()));
             (node.state, self.may_be_broken) = (NodeState::Unknown, true);
@@ -313,7 +313,7 @@ impl DryRun {
         self.lab.groups.iter_mut().flat_map(|group| &mut group.nodes)
     }
 
-    fn change(&mut self, name: &NodeName, change: impl FnMut(&mut Node)) {
+    fn modify_node(&mut self, name: &NodeName, change: impl FnMut(&mut Node)) {
         self.nodes_mut().filter(|node| node.name == *name).for_each(change);
     }
 }

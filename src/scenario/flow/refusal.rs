@@ -1,7 +1,7 @@
 //! Asks the lab's own validation whether it refuses a command, however the steps before it turn out.
 
 use super::dry_run::{DryRun, set_replay_paused, set_role};
-use crate::model::commands::admit::admit;
+use crate::model::commands::admit::check_admission;
 use crate::model::commands::{Command, CommandFacts, NodeScope};
 use crate::model::network::links::{LinkEnd, LinkFaultKind, LinkSelector, Links};
 use crate::model::nodes::sample::{NodeState, Role, SenderRow};
@@ -20,9 +20,12 @@ struct Guess<'a> {
 }
 
 /// Why the lab refuses the command, if no guess makes the lab admit it.
-pub fn certain_refusal(run: &DryRun, command: &Command) -> Option<String> {
+pub fn reason_if_certainly_refused(run: &DryRun, command: &Command) -> Option<String> {
     // Commands across groups are validated against subscription status, which only servers know. `flow` itself checks sessions.
-    if run.lab.count() > 1 || command.sql().is_some() || command.expand(&run.lab.shared.regions).is_some() {
+    if run.lab.group_count() > 1
+        || command.sql().is_some()
+        || command.expand_region_to_nodes(&run.lab.shared.regions).is_some()
+    {
         return None;
     }
     let facts = command.facts();
@@ -31,7 +34,7 @@ pub fn certain_refusal(run: &DryRun, command: &Command) -> Option<String> {
         for state in [NodeState::Running, NodeState::Frozen, NodeState::Exited(None)] {
             for (role, is_healthy) in [Role::Standby, Role::Primary].into_iter().flat_map(|r| [(r, true), (r, false)]) {
                 let lab = lab_for_guess(run, &facts, &Guess { primary, state: state.clone(), role, is_healthy });
-                first.get_or_insert(admit(lab.first(), command).err()?);
+                first.get_or_insert(check_admission(lab.first_group(), command).err()?);
             }
         }
     }
@@ -74,7 +77,7 @@ fn lab_for_guess(run: &DryRun, facts: &CommandFacts, guess: &Guess<'_>) -> Lab {
         }
         // While the lesson waited, the learner may have repointed a standby.
         node.upstream.take_if(|_| run.has_waited && facts.observed_on == NodeScope::AllNodes);
-        node.shortfall = (!is_healthy && facts.starts(&node.name)).then(Shortfall::default);
+        node.shortfall = (!is_healthy && facts.starts_node(&node.name)).then(Shortfall::default);
         if is_healthy && node.role() == Some(Role::Standby) {
             let upstream = node.upstream.get_or_insert_with(|| guess.primary.clone()).clone();
             streams.extend((node.state == NodeState::Running).then(|| (upstream, node.name.to_string())));
@@ -90,10 +93,11 @@ fn lab_for_guess(run: &DryRun, facts: &CommandFacts, guess: &Guess<'_>) -> Lab {
     if !(run.knows_links && facts.crosses_groups) {
         lab.shared.links = Links::default();
         // Any fault lets `heal` run, and this one hinders no other command.
-        for name in group.names().filter(|_| !is_healthy) {
-            lab.shared
-                .links
-                .inject(LinkSelector::Of(LinkEnd::Node(name.clone())).pairs(group.names()), LinkFaultKind::Refuse);
+        for name in group.node_names().filter(|_| !is_healthy) {
+            lab.shared.links.inject(
+                LinkSelector::Of(LinkEnd::Node(name.clone())).directed_pairs(group.node_names()),
+                LinkFaultKind::Refuse,
+            );
         }
     }
     lab

@@ -16,53 +16,53 @@ use crate::ui::windows::confirm::{ConfirmWindow, Confirmation};
 use crate::ui::windows::cursor::{clamped_index, wrapped_index};
 use crate::ui::windows::steps::StepsWindow;
 
-pub fn selected_name(model: Model, view: &View) -> KeyResult<NodeName> {
-    Ok(view.needs_node(model)?.name.clone())
+pub fn selected_node_name(model: Model, view: &View) -> KeyResult<NodeName> {
+    Ok(view.require_selected_node(model)?.name.clone())
 }
 
-pub fn script(model: Model<'_>) -> KeyResult<&Script> {
+pub fn running_lesson(model: Model<'_>) -> KeyResult<&Script> {
     model.shared.script.as_ref().ok_or_else(|| "no lesson is running".to_owned())
 }
 
-pub fn freeze(model: Model, view: &View) -> KeyResult<Command> {
-    let node = view.needs_node(model)?;
-    Ok(if node.is_frozen() { PowerAction::Thaw } else { PowerAction::Freeze }.of(node.name.clone()))
+pub fn toggle_freeze(model: Model, view: &View) -> KeyResult<Command> {
+    let node = view.require_selected_node(model)?;
+    Ok(if node.is_frozen() { PowerAction::Thaw } else { PowerAction::Freeze }.command_for(node.name.clone()))
 }
 
 pub fn stop_or_start(model: Model, view: &View) -> KeyResult<Command> {
-    let node = view.needs_node(model)?;
+    let node = view.require_selected_node(model)?;
     let down = matches!(node.state, NodeState::Exited(_) | NodeState::Created);
-    Ok(if down { PowerAction::Start } else { PowerAction::Stop }.of(node.name.clone()))
+    Ok(if down { PowerAction::Start } else { PowerAction::Stop }.command_for(node.name.clone()))
 }
 
-pub fn cut(model: Model, view: &View) -> KeyResult<Command> {
-    let node = view.needs_node(model)?;
+pub fn toggle_upstream_link_cut(model: Model, view: &View) -> KeyResult<Command> {
+    let node = view.require_selected_node(model)?;
     let me = node.name.clone();
     let Some(up) = topology::upstream(node).cloned() else {
         return Err(format!("{me} has no upstream: select a standby, x cuts its link to its upstream"));
     };
-    let cut = model.is_cut(&up, &me);
+    let cut = model.is_link_cut(&up, &me);
     let link = LinkSelector::Between(up.into(), me.into());
     Ok(if cut { LinkCommand::Heal(link) } else { LinkCommand::Inject(LinkFaultKind::Cut, link) }.into())
 }
 
-pub fn replay(model: Model, view: &View) -> KeyResult<Command> {
-    let node = view.needs_node(model)?;
+pub fn toggle_replay_pause(model: Model, view: &View) -> KeyResult<Command> {
+    let node = view.require_selected_node(model)?;
     let paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
     let name = node.name.clone();
     Ok(if paused { NodeCommand::ResumeReplay(name) } else { NodeCommand::PauseReplay(name) }.into())
 }
 
-pub fn add(model: Model, view: &View) -> KeyResult<Command> {
-    let from = selected_name(model, view)?;
+pub fn add_standby(model: Model, view: &View) -> KeyResult<Command> {
+    let from = selected_node_name(model, view)?;
     let free = (1..1_000).filter_map(|n| format!("s{n}").parse::<NodeName>().ok()).find(|n| model.node(n).is_none());
     let name = free.ok_or("there are too many nodes")?;
     let from = Some(from).filter(|f| Some(f) != model.primary.as_ref());
     Ok(MemberCommand::Add { name, from }.into())
 }
 
-pub fn next_rule(model: Model, _: &View) -> KeyResult<Command> {
-    let server = model.serving().ok_or("there is no primary")?;
+pub fn cycle_sync_standby_rule(model: Model, _: &View) -> KeyResult<Command> {
+    let server = model.write_target_name().ok_or("there is no primary")?;
     let standbys = model.nodes.iter().filter(|node| node.follows(server));
     let names: Vec<String> = standbys.map(|node| node.name.to_string()).collect();
     if names.is_empty() {
@@ -73,13 +73,13 @@ pub fn next_rule(model: Model, _: &View) -> KeyResult<Command> {
         rules.push(SyncRule::First(2, names.clone()));
         rules.push(SyncRule::Any(1, names));
     }
-    let now = model.serving_rule().and_then(|r| rules.iter().position(|x| *x == r));
+    let now = model.write_target_rule().and_then(|r| rules.iter().position(|x| *x == r));
     let next = now.map_or(0, |i| (i + 1) % rules.len());
     Ok(RuleCommand::Sync(rules.swap_remove(next)).into())
 }
 
-pub fn cancel(model: Model, _: &View) -> KeyResult<Command> {
-    model.waiting().first().ok_or("no commit waits for a standby")?;
+pub fn cancel_waiting_commit(model: Model, _: &View) -> KeyResult<Command> {
+    model.commits_awaiting_standby().first().ok_or("no commit waits for a standby")?;
     Ok(RuleCommand::Cancel.into())
 }
 
@@ -87,36 +87,40 @@ pub fn heal_all(model: Model, _: &View) -> KeyResult<Command> {
     if model.faults().is_empty() { Err("nothing is broken".to_owned()) } else { Ok(Command::HEAL) }
 }
 
-pub fn past(model: Model, _: &mut View) -> KeyResult<Option<Intent>> {
+pub fn open_history(model: Model, _: &mut View) -> KeyResult<Option<Intent>> {
     if model.shared.stage == LabStage::Live { Ok(Some(Intent::Past)) } else { Err("nothing has happened yet".into()) }
 }
 
-pub fn stuck(_: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub fn tell_class_learner_is_stuck(_: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     view.pair.as_ref().ok_or("this lab has joined no class (--join)")?;
     Ok(Some(Intent::Stuck))
 }
 
 pub fn next_step(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
-    if let Some(why) = next_blocked_reason(model) {
+    if let Some(why) = why_next_step_is_blocked(model) {
         return Err(why);
     }
     view.scroll.remove(&Panel::Lesson);
     Ok(Some(Intent::Play(Playback::Next)))
 }
 
-pub fn next_blocked_reason(model: Model) -> Option<String> {
-    let Some(script) = &model.shared.script else { return script(model).err() };
-    if script.suspended_by(model.shared.now).is_some() || script.expected_command().is_some() || script.reread.is_some()
+pub fn why_next_step_is_blocked(model: Model) -> Option<String> {
+    let Some(script) = &model.shared.script else { return running_lesson(model).err() };
+    if script.suspending_command(model.shared.now).is_some()
+        || script.expected_command().is_some()
+        || script.reread.is_some()
     {
         return None;
     }
     let why = match script.progress {
-        _ if script.stopped_at().is_some() => {
+        _ if script.fatal_step_index().is_some() => {
             "the lesson stopped: its step failed. [ rebuilds the cluster, X leaves the lesson"
         }
         _ if script.is_over() => "the lesson is over; X leaves it, and the lab stays",
         StepProgress::Asking(_) => "the lesson asks: answer with a digit, or H for a hint",
-        _ if !script.goal().is_empty() => "the lesson continues when the goal is reached; H gives a hint",
+        _ if !script.current_goal_conditions().is_empty() => {
+            "the lesson continues when the goal is reached; H gives a hint"
+        }
         StepProgress::Reading(_) => return None,
         _ => "the lesson continues when this step is done",
     };
@@ -124,11 +128,13 @@ pub fn next_blocked_reason(model: Model) -> Option<String> {
 }
 
 /// The keys that answer, change the pace or go to a chapter; None for other keys, and where no lesson plays.
-pub fn in_lesson(model: Model, key: Key) -> Option<Playback> {
+pub fn lesson_playback_for_key(model: Model, key: Key) -> Option<Playback> {
     let script = model.shared.script.as_ref()?;
     let chapter = |step: usize| script.chapters().position(|(at, _)| at == step);
     match key {
-        Key::Char(digit @ '1'..='9') if script.asks() => Some(Playback::Answer(digit as usize - '1' as usize)),
+        Key::Char(digit @ '1'..='9') if script.is_awaiting_answer() => {
+            Some(Playback::Answer(digit as usize - '1' as usize))
+        }
         Key::Char('<') => Some(Playback::Pace { faster: false }),
         Key::Char('>') => Some(Playback::Pace { faster: true }),
         Key::Char('[') => Some(chapter(script.previous_chapter()).map_or(Playback::Restart, Playback::Jump)),
@@ -137,8 +143,8 @@ pub fn in_lesson(model: Model, key: Key) -> Option<Playback> {
     }
 }
 
-pub fn reread(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
-    let script = script(model)?;
+pub fn reread_previous_text(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+    let script = running_lesson(model)?;
     let from = script.reread.unwrap_or(script.current_index()).min(script.steps.len());
     if !script.steps[..from].iter().any(Step::is_text) {
         return Err("this is the lesson's first text".to_owned());
@@ -147,9 +153,9 @@ pub fn reread(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     Ok(Some(Intent::Play(Playback::Back)))
 }
 
-pub fn hint(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
-    let script = script(model)?;
-    match script.step().map(|s| s.hints.len()) {
+pub fn show_next_hint(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+    let script = running_lesson(model)?;
+    match script.current_step().map(|s| s.hints.len()) {
         Some(n) if n > script.hints || script.can_show_solution() => {
             view.scroll.remove(&Panel::Lesson);
             Ok(Some(Intent::Play(Playback::Hint)))
@@ -160,7 +166,7 @@ pub fn hint(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
 }
 
 pub fn toggle_autoplay(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
-    let script = script(model)?;
+    let script = running_lesson(model)?;
     if script.is_over() {
         return Err("the lesson is over".to_owned());
     }
@@ -169,29 +175,29 @@ pub fn toggle_autoplay(model: Model, view: &mut View) -> KeyResult<Option<Intent
     } else {
         "autoplay is on; questions wait for you; < and > change the pace"
     };
-    view.notify(Tone::Plain, text);
+    view.show_toast(Tone::Plain, text);
     Ok(Some(Intent::Play(Playback::Auto)))
 }
 
-pub fn leave(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub fn leave_or_resume_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     if model.shared.script.is_none() && model.shared.suspended_script.is_some() {
         return Ok(Some(Intent::Play(Playback::Return)));
     }
-    let text = if script(model)?.is_over() {
+    let text = if running_lesson(model)?.is_over() {
         "X shows the lesson again"
     } else {
         "X returns to the lesson: it waits where it is, and the lab is yours"
     };
-    view.notify(Tone::Plain, text);
+    view.show_toast(Tone::Plain, text);
     Ok(Some(Intent::Play(Playback::Leave)))
 }
 
 pub fn next_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
-    let script = script(model)?;
+    let script = running_lesson(model)?;
     if !script.is_over() && view.class.is_none() {
         return Err("the lesson is not over yet; C shows what comes".to_owned());
     }
-    let next = view.next_lesson(script).ok_or("this was the last lesson")?;
+    let next = view.next_lesson_name(script).ok_or("this was the last lesson")?;
     if !script.is_over() {
         // A class that is running late may skip the rest.
         view.windows.push(Box::new(ConfirmWindow { question: Confirmation::Next(next), choice: 0 }));
@@ -200,44 +206,44 @@ pub fn next_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     Ok(Some(Intent::Quit(QuitMode::Next(next))))
 }
 
-pub fn mouse(view: &mut View) -> Intent {
+pub fn toggle_mouse_capture(view: &mut View) -> Intent {
     view.mouse = !view.mouse;
     let text = if view.mouse {
         "the mouse selects panels and nodes again"
     } else {
         "the mouse is released: select text with it; m captures it again"
     };
-    view.notify(Tone::Plain, text);
+    view.show_toast(Tone::Plain, text);
     Intent::Mouse(view.mouse)
 }
 
-pub fn copy(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub fn copy_sql_or_journal_entry(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     // An entry that the user has chosen comes first.
     if let Some(sql) = sql_answers::to_copy(model).filter(|_| view.journal.is_none()) {
-        return Ok(Some(view.copy(sql, ": the lesson's SQL")));
+        return Ok(Some(view.copy_to_clipboard(sql, ": the lesson's SQL")));
     }
     StepsWindow::new(model, view).copy(model, view).map(Some).ok_or_else(|| "the journal is empty".to_owned())
 }
 
-pub fn next_group(lab: &Lab, view: &mut View) {
-    if lab.count() < 2 {
-        view.notify(Tone::Plain, "this lab has one group");
+pub fn select_next_group(lab: &Lab, view: &mut View) {
+    if lab.group_count() < 2 {
+        view.show_toast(Tone::Plain, "this lab has one group");
         return;
     }
-    view.group = (view.group + 1) % lab.count();
+    view.group = (view.group + 1) % lab.group_count();
     view.node = None;
 }
 
 pub fn move_cursor(lab: &Lab, view: &mut View, by: isize) {
-    let model = lab.nth(view.group);
+    let model = lab.group_at(view.group);
     match view.focus {
         Panel::Cluster => select_node(lab, view, by),
         Panel::Journal => {
             // Below the newest entry, the cursor follows new ones.
-            let end = model.shared.journal.written();
-            let now = view.journal.and_then(|n| model.entry(n)).map_or(end, |(n, _)| n);
+            let end = model.shared.journal.total_entries_written();
+            let now = view.journal.and_then(|n| model.visible_journal_entry(n)).map_or(end, |(n, _)| n);
             let next = now.saturating_add_signed(by);
-            view.journal = model.entry(next).map(|(n, _)| n).filter(|_| next < end);
+            view.journal = model.visible_journal_entry(next).map(|(n, _)| n).filter(|_| next < end);
         }
         panel => {
             let line = view.scroll.entry(panel).or_default();
@@ -247,7 +253,7 @@ pub fn move_cursor(lab: &Lab, view: &mut View, by: isize) {
 }
 
 /// The cluster panel needs no pages: during a lesson, the lesson's text moves instead.
-pub fn page(lab: &Lab, view: &mut View, by: isize) {
+pub fn scroll_by_page(lab: &Lab, view: &mut View, by: isize) {
     if view.focus == Panel::Cluster && lab.shared.script.is_some() {
         let line = view.scroll.entry(Panel::Lesson).or_default();
         *line = line.saturating_add_signed(by * 5).min(1_000);
@@ -257,7 +263,8 @@ pub fn page(lab: &Lab, view: &mut View, by: isize) {
 }
 
 fn select_node(lab: &Lab, view: &mut View, by: isize) {
-    let (order, selected) = (topology::order(lab), view.selected(lab.nth(view.group)).map(|node| &node.name));
+    let (order, selected) =
+        (topology::nodes_in_display_order(lab), view.selected_node(lab.group_at(view.group)).map(|node| &node.name));
     let now = order.iter().position(|(_, name)| Some(*name) == selected).unwrap_or(0);
     // From the last node the arrow leads to the first; Home and End stay at the ends.
     let next = if by.abs() == 1 { wrapped_index(now, by, order.len()) } else { clamped_index(now, by, order.len()) };
@@ -267,20 +274,20 @@ fn select_node(lab: &Lab, view: &mut View, by: isize) {
 }
 
 pub fn move_focus(lab: &Lab, view: &mut View, by: isize) {
-    let panels = Panel::all_of(lab.first());
+    let panels = Panel::all_available(lab.first_group());
     let now = panels.iter().position(|p| *p == view.focus).unwrap_or(0);
     view.focus_on(panels[wrapped_index(now, by, panels.len())]);
 }
 
-pub fn details(lab: &Lab, view: &mut View) {
+pub fn open_details_or_toggle_zoom(lab: &Lab, view: &mut View) {
     if view.focus == Panel::Journal {
-        view.windows.push(Box::new(StepsWindow::new(lab.nth(view.group), view)));
+        view.windows.push(Box::new(StepsWindow::new(lab.group_at(view.group), view)));
     } else {
         view.zoom = !view.zoom;
     }
 }
 
-pub fn back(_: &Lab, view: &mut View) {
+pub fn close_zoom_or_reset_focus(_: &Lab, view: &mut View) {
     if view.zoom || view.large {
         (view.zoom, view.large) = (false, false);
     } else if view.journal.is_some() {

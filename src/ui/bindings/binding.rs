@@ -2,9 +2,9 @@
 
 use crate::keys::{Intent, Key};
 use crate::model::commands::Command;
-use crate::model::commands::admit::admit;
+use crate::model::commands::admit::check_admission;
 use crate::model::{Lab, Model};
-use crate::ui::bindings::actions::{next_blocked_reason, script};
+use crate::ui::bindings::actions::{running_lesson, why_next_step_is_blocked};
 use crate::ui::view::{KeyResult, View, Window};
 
 /// What a key does.
@@ -33,7 +33,12 @@ pub enum KeyCategory {
 
 impl KeyCategory {
     /// A row under this heading.
-    pub(super) const fn row(self, keys: &'static [Key], label: &'static str, handler: KeyHandler) -> KeyBinding {
+    pub(super) const fn new_binding(
+        self,
+        keys: &'static [Key],
+        label: &'static str,
+        handler: KeyHandler,
+    ) -> KeyBinding {
         KeyBinding { keys, label, help: "", group: self, hint: 0, continues_lesson: false, offers: &[], handler }
     }
 
@@ -93,23 +98,25 @@ impl KeyBinding {
     }
 
     /// All its keys, each as `spell` writes it.
-    pub fn listed(&self, spell: impl Fn(&Key) -> String) -> String {
+    pub fn format_keys(&self, format_key: impl Fn(&Key) -> String) -> String {
         match self.keys {
-            [first, .., last] if self.keys.len() > KEYS_LISTED => format!("{} … {}", spell(first), spell(last)),
-            keys => keys.iter().map(spell).collect::<Vec<_>>().join(" "),
+            [first, .., last] if self.keys.len() > KEYS_LISTED => {
+                format!("{} … {}", format_key(first), format_key(last))
+            }
+            keys => keys.iter().map(format_key).collect::<Vec<_>>().join(" "),
         }
     }
 
     /// Why the key is unavailable now; None if it is available.
     pub fn unavailable_reason(&self, model: Model, view: &View) -> Option<String> {
         match self.handler {
-            KeyHandler::Action(make) => make(model, view).and_then(|c| admit(model, &c)).err(),
+            KeyHandler::Action(make) => make(model, view).and_then(|c| check_admission(model, &c)).err(),
             KeyHandler::Open(make) => make(model, view).err(),
-            KeyHandler::Send(_) if self.continues_lesson() => next_blocked_reason(model),
+            KeyHandler::Send(_) if self.continues_lesson() => why_next_step_is_blocked(model),
             KeyHandler::Send(_) if self.keys.contains(&Key::Char('X')) && model.shared.suspended_script.is_some() => {
                 None
             }
-            KeyHandler::Send(_) if self.group == KeyCategory::Lesson => script(model).err(),
+            KeyHandler::Send(_) if self.group == KeyCategory::Lesson => running_lesson(model).err(),
             KeyHandler::Send(_) | KeyHandler::Navigate(_) => None,
         }
     }
@@ -120,7 +127,7 @@ impl KeyBinding {
         let has = |key: char| self.keys.contains(&Key::Char(key));
         // Started, a former primary would be a second one.
         let is_failed_primary = || {
-            view.selected(model).is_some_and(|n| {
+            view.selected_node(model).is_some_and(|n| {
                 let was_primary = n.is_primary() && model.primary.as_ref() != Some(&n.name);
                 was_primary && n.is_down()
             })

@@ -12,23 +12,23 @@ pub(in crate::ui) fn instructions_for(command: &Command, model: Model, view: &Vi
     if let Some(sql) = command.sql() {
         let run = format!("run `{}` (`\u{2191}` fills it in)", sql.text);
         let key = binding_by_label("SQL").map_or(Key::Other, |row| row.keys[0]);
-        return press(view.selected(model).map(|node| &node.name), Some(&sql.node), key, &run);
+        return describe_key_press(view.selected_node(model).map(|node| &node.name), Some(&sql.node), key, &run);
     }
     let typed = format!("type `:{command}`");
-    match key_for(command, model, view) {
+    match key_instruction_for(command, model, view) {
         Some(press) => format!("{press}, or {typed}"),
         None => typed,
     }
 }
 
 /// The key that does it at once, with the node that must be chosen before; else the one that opens the window for it.
-fn key_for(command: &Command, model: Model, view: &View) -> Option<String> {
+fn key_instruction_for(command: &Command, model: Model, view: &View) -> Option<String> {
     let (group, plain) = command.split_group();
     if let Some(group) = group.filter(|group| model.group_name.as_ref() != Some(*group)) {
-        let key = window_for(plain)?.keys[0];
+        let key = window_binding_for(plain)?.keys[0];
         return Some(format!("select a server of {group} with the arrow keys, press `{key}` and choose it there"));
     }
-    let selected = view.selected(model).map(|node| &node.name);
+    let selected = view.selected_node(model).map(|node| &node.name);
     let names = || model.nodes.iter().map(|node| &node.name);
     for node in selected.into_iter().chain(names().filter(|name| Some(*name) != selected)) {
         let seen = View { node: Some(node.clone()), group: view.group, ..View::default() };
@@ -36,25 +36,25 @@ fn key_for(command: &Command, model: Model, view: &View) -> Option<String> {
         let produces_it =
             |row: &&KeyBinding| matches!(row.handler, KeyHandler::Action(make) if make(model, &seen).is_ok_and(is_it));
         if let Some(row) = TABLE.iter().find(produces_it) {
-            return Some(press(selected, Some(node), row.keys[0], ""));
+            return Some(describe_key_press(selected, Some(node), row.keys[0], ""));
         }
     }
-    let row = window_for(plain)?;
+    let row = window_binding_for(plain)?;
     let node =
         command.facts().names.into_iter().find(|name| row.group == KeyCategory::Node && model.node(name).is_some());
-    Some(press(selected, node.as_ref(), row.keys[0], "choose it there"))
+    Some(describe_key_press(selected, node.as_ref(), row.keys[0], "choose it there"))
 }
 
 /// The row of the key that opens a window with this command.
-fn window_for(command: &Command) -> Option<&'static KeyBinding> {
+fn window_binding_for(command: &Command) -> Option<&'static KeyBinding> {
     let words = command.to_string();
     let verb = words.split(' ').next()?;
     TABLE.iter().find(|row| row.offers.contains(&verb))
 }
 
 /// Which node to choose, if it isn't chosen yet, which key to press, and what to do `then`.
-fn press(selected: Option<&NodeName>, node: Option<&NodeName>, key: Key, then: &str) -> String {
-    match (node.filter(|node| Some(*node) != selected), then) {
+fn describe_key_press(selected: Option<&NodeName>, node: Option<&NodeName>, key: Key, follow_up: &str) -> String {
+    match (node.filter(|node| Some(*node) != selected), follow_up) {
         (Some(node), "") => format!("select {node} with the arrow keys and press `{key}`"),
         (Some(node), then) => format!("select {node} with the arrow keys, press `{key}` and {then}"),
         (None, "") => format!("press `{key}`"),

@@ -4,18 +4,18 @@ use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
-use crate::model::commands::admit::admit;
+use crate::model::commands::admit::check_admission;
 use crate::model::lessons::script::{Script, StepKind, StepProgress};
 use crate::model::{Model, Stamp};
 use crate::ui::bindings::binding::KeyCategory;
 use crate::ui::bindings::instructions::{binding_by_label, instructions_for};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Medium, View};
-use crate::ui::widgets::{self, spinner};
+use crate::ui::widgets::{self, spinner_frame};
 use crate::ui::{metrics, prose};
 
 /// The panel's last lines.
-pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
+pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let waits_for_keys = script.reread.is_some()
         || matches!(
@@ -29,13 +29,13 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
         return vec![Line::styled("past state: the keys below seek in time, not in the lesson", theme.dim)];
     }
     if script.reread.is_none() {
-        if let Some(command) = script.suspended_by(model.shared.now) {
+        if let Some(command) = script.suspending_command(model.shared.now) {
             let text = format!(" resets the lab for the lesson: you ran `{command}`");
             return badged_lines(widgets::badge("Space", theme.badge_good), &text, width, theme);
         }
         if let Some(wanted) = script.expected_command() {
             let how = instructions_for(wanted, model, view);
-            let why_not = || admit(model, wanted).err().filter(|_| !wanted.targets_other_group(model));
+            let why_not = || check_admission(model, wanted).err().filter(|_| !wanted.targets_other_group(model));
             let text = match &script.interfering_command {
                 Some(own) => {
                     format!(" {}. Or `Space` resets the lab to before `{own}`", why_not().unwrap_or(how))
@@ -45,7 +45,7 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
             return badged_lines(widgets::badge("Your turn", theme.badge_good), &text, width, theme);
         }
     }
-    let tool = script.text_step().and_then(|step| binding_by_label(step.tool.as_ref()?));
+    let tool = script.displayed_text_step().and_then(|step| binding_by_label(step.tool.as_ref()?));
     let tool = tool.filter(|_| matches!(script.progress, StepProgress::Reading(_)) && script.reread.is_none());
     let mut lines = tool.map_or_else(Vec::new, |row| {
         let on = if row.group == KeyCategory::Node { " on the selected server" } else { "" };
@@ -65,20 +65,22 @@ fn badged_lines(badge: Span<'static>, text: &str, width: usize, theme: &Theme) -
 fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Line<'static> {
     let theme = &view.theme;
     if script.reread.is_some() {
-        return prompt("Space", " continues towards the current text", "", theme);
+        return prompt_line("Space", " continues towards the current text", "", theme);
     }
-    let spin = spinner(model.shared.now);
+    let spin = spinner_frame(model.shared.now);
     if let Some(jump) = script.jump.as_ref().filter(|j| script.at < j.to || j.reset.is_none()) {
         let text = format!("{spin} rebuilding the cluster up to step {}", jump.to + 1);
-        return prose::clipped(&text, theme.info, width);
+        return prose::clipped_line(&text, theme.info, width);
     }
-    let age = |since: &Stamp| metrics::elapsed(model.shared.now.ms_since(*since));
-    let text = match (script.step().map(|s| &s.kind), &script.progress) {
+    let age = |since: &Stamp| metrics::format_elapsed(model.shared.now.ms_since(*since));
+    let text = match (script.current_step().map(|s| &s.kind), &script.progress) {
         (Some(StepKind::Ask(question)), StepProgress::Asking(_)) => {
-            let text = if hints_left(script) { " answers, H gives a hint" } else { " answers" };
-            return prompt(&format!("1 to {}", question.choices.len()), text, "", theme);
+            let text = if has_hints_left(script) { " answers, H gives a hint" } else { " answers" };
+            return prompt_line(&format!("1 to {}", question.choices.len()), text, "", theme);
         }
-        (Some(_), StepProgress::Reading(_)) if script.interactive => return reading_line(script, model, width, theme),
+        (Some(_), StepProgress::Reading(_)) if script.interactive => {
+            return continue_prompt_line(script, model, width, theme);
+        }
         (Some(StepKind::Do(commands)), StepProgress::Running { index, since, .. }) => {
             format!("{}  {}", commands.get(*index).map(ToString::to_string).unwrap_or_default(), age(since))
         }
@@ -87,42 +89,47 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
         }
         (Some(StepKind::Sql(query)), StepProgress::Running { since, .. }) => format!("{}  {}", query.sql, age(since)),
         (Some(StepKind::Wait { condition, within_ms }), StepProgress::Watching { since, .. }) => {
-            format!("until {}  {} of {}", view.goal(condition, model), age(since), metrics::setting(*within_ms))
+            format!(
+                "until {}  {} of {}",
+                view.describe_goal(condition, model),
+                age(since),
+                metrics::format_duration_setting(*within_ms)
+            )
         }
         (Some(StepKind::Expect { condition, .. }), StepProgress::Watching { since, .. }) => {
-            format!("until {}  {}", view.goal(condition, model), age(since))
+            format!("until {}  {}", view.describe_goal(condition, model), age(since))
         }
         (Some(StepKind::Pause(ms)), StepProgress::Watching { since, .. }) => {
-            format!("pauses  {} of {}", age(since), metrics::setting(*ms))
+            format!("pauses  {} of {}", age(since), metrics::format_duration_setting(*ms))
         }
         (Some(StepKind::Goal { .. }), _) if script.interactive && !script.showing_solution => {
-            return open_goal(script, width, theme);
+            return open_goal_line(script, width, theme);
         }
         _ => "continues automatically".to_owned(),
     };
-    prose::clipped(&format!("{spin} {text}"), theme.info, width)
+    prose::clipped_line(&format!("{spin} {text}"), theme.info, width)
 }
 
-fn open_goal(script: &Script, width: usize, theme: &Theme) -> Line<'static> {
+fn open_goal_line(script: &Script, width: usize, theme: &Theme) -> Line<'static> {
     let solution = if script.can_show_solution() { "   H: a solution" } else { "" };
     let text = if width >= 60 { " until the goal is reached   : types a command" } else { "" };
-    prompt("Your turn", text, if hints_left(script) { "   H: a hint" } else { solution }, theme)
+    prompt_line("Your turn", text, if has_hints_left(script) { "   H: a hint" } else { solution }, theme)
 }
 
-fn hints_left(script: &Script) -> bool {
-    script.step().is_some_and(|step| step.hints.len() > script.hints)
+fn has_hints_left(script: &Script) -> bool {
+    script.current_step().is_some_and(|step| step.hints.len() > script.hints)
 }
 
-fn reading_line(script: &Script, model: Model, width: usize, theme: &Theme) -> Line<'static> {
-    let left = script.autoplay_countdown(model.shared.now).map(|(left, _)| left.div_ceil(1_000));
+fn continue_prompt_line(script: &Script, model: Model, width: usize, theme: &Theme) -> Line<'static> {
+    let left = script.autoplay_left_and_total_ms(model.shared.now).map(|(left, _)| left.div_ceil(1_000));
     let (badge, text, more) = match left {
         Some(left) => ("auto", format!(" continues in {left} s"), "   Space: now   A: autoplay off"),
         None => ("Space", " continues".to_owned(), "   A: autoplay   C: all steps"),
     };
-    prompt(badge, &text, if width >= 50 { more } else { "" }, theme)
+    prompt_line(badge, &text, if width >= 50 { more } else { "" }, theme)
 }
 
 /// What is waited for as a badge, what it does, and other keys.
-fn prompt(badge: &str, text: &str, more: &'static str, theme: &Theme) -> Line<'static> {
-    line![widgets::badge(badge, theme.badge_good), span!(theme.key; "{text}"), Span::styled(more, theme.dim)]
+fn prompt_line(badge: &str, text: &str, other_keys: &'static str, theme: &Theme) -> Line<'static> {
+    line![widgets::badge(badge, theme.badge_good), span!(theme.key; "{text}"), Span::styled(other_keys, theme.dim)]
 }

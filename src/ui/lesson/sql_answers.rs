@@ -5,7 +5,7 @@ use ratatui::text::{Line, Span};
 
 use crate::model::lessons::script::{Script, summarize_result};
 use crate::model::{Model, NodeName};
-use crate::ui::prose::{self, in_one_line};
+use crate::ui::prose::{self, collapse_whitespace};
 use crate::ui::theme::Theme;
 
 /// A statement, and its answer from each server that was asked.
@@ -32,25 +32,25 @@ pub struct ExecutedSql {
     pub answers: Vec<(String, String, bool)>,
 }
 
-pub(super) fn executed(script: &Script, model: Model) -> Vec<ExecutedSql> {
+pub(super) fn executed_statements(script: &Script, model: Model) -> Vec<ExecutedSql> {
     let answer = |answer: &NodeResult<'_>| (answer.node.to_string(), answer.text.clone(), answer.is_error);
     let ran = |row: StatementRow| ExecutedSql {
         statement: row.statement.trim().into(),
         answers: row.answers.iter().map(answer).collect(),
     };
-    rows(script, model).into_iter().map(ran).collect()
+    statement_rows(script, model).into_iter().map(ran).collect()
 }
 
 /// The same statement on several servers is one row, and so is one that got the same answer twice. Answers that a reset has dropped are
 /// left out.
-fn rows<'a>(script: &'a Script, model: Model) -> Vec<StatementRow<'a>> {
+fn statement_rows<'a>(script: &'a Script, model: Model) -> Vec<StatementRow<'a>> {
     let mut rows: Vec<StatementRow<'a>> = Vec::new();
-    for one in script.statements_of_text() {
+    for one in script.statements_before_shown_text() {
         let (node, statement) = (&one.sql.node, one.sql.text.as_str());
         let answer = match model.shared.sql_results.get(&one.op) {
             Some(got) => {
                 let is_empty = got.error.is_none() && !got.columns.is_empty() && got.rows.is_empty();
-                let text = if is_empty { "no rows".to_owned() } else { in_one_line(&summarize_result(got)) };
+                let text = if is_empty { "no rows".to_owned() } else { collapse_whitespace(&summarize_result(got)) };
                 NodeResult { node, text, is_error: got.error.is_some(), has_rows: !got.columns.is_empty() }
             }
             None if model.shared.ops.contains_key(&one.op) => {
@@ -74,13 +74,18 @@ fn rows<'a>(script: &'a Script, model: Model) -> Vec<StatementRow<'a>> {
 
 /// The statements with their answers, in so many lines at most. When space is short, statements are clipped before their answers, and
 /// statements without rows go first.
-pub(super) fn lines(script: &Script, model: Model, (width, most): (usize, usize), theme: &Theme) -> Vec<Line<'static>> {
-    let mut rows = rows(script, model);
+pub(super) fn statement_lines(
+    script: &Script,
+    model: Model,
+    (width, max_lines): (usize, usize),
+    theme: &Theme,
+) -> Vec<Line<'static>> {
+    let mut rows = statement_rows(script, model);
     let whole: Vec<Line<'static>> = rows.iter().flat_map(|row| row.full_lines(width, theme)).collect();
-    if whole.len() <= most {
+    if whole.len() <= max_lines {
         return whole;
     }
-    while rows.len() > most {
+    while rows.len() > max_lines {
         let bare = rows.iter().position(|row| row.answers.iter().all(|answer| !answer.has_rows && !answer.is_error));
         rows.remove(bare.unwrap_or(0));
     }
@@ -89,7 +94,7 @@ pub(super) fn lines(script: &Script, model: Model, (width, most): (usize, usize)
 
 impl StatementRow<'_> {
     /// One server's name stands before its statement, those of several before their answers.
-    fn spans(&self, theme: &Theme) -> (Vec<Span<'static>>, Vec<Span<'static>>) {
+    fn statement_and_answer_spans(&self, theme: &Theme) -> (Vec<Span<'static>>, Vec<Span<'static>>) {
         let name = |answer: &NodeResult<'_>| span!(theme.key; "{}: ", answer.node);
         let is_one = self.answers.len() == 1;
         let before = self.answers.iter().filter(|_| is_one).map(name).collect();
@@ -104,8 +109,8 @@ impl StatementRow<'_> {
 
     /// In one line, or with the answer on a line of its own.
     fn full_lines(&self, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-        let (mut all, after) = self.spans(theme);
-        all.push(Span::styled(in_one_line(self.statement), theme.code));
+        let (mut all, after) = self.statement_and_answer_spans(theme);
+        all.push(Span::styled(collapse_whitespace(self.statement), theme.code));
         if prose::width_of(&all) + prose::width_of(&after) < width {
             all.push(Span::raw(" "));
             all.extend(after);
@@ -119,10 +124,10 @@ impl StatementRow<'_> {
 
     /// In one line, cut short. Of an error the code is enough.
     fn clipped_line(&self, width: usize, theme: &Theme) -> Line<'static> {
-        let (mut all, after) = self.spans(theme);
+        let (mut all, after) = self.statement_and_answer_spans(theme);
         let taken = prose::width_of(&all) + prose::width_of(&after);
         let least = if self.answers.iter().any(|answer| answer.is_error) { width / 2 } else { width / 5 };
-        let statement = prose::clip(&in_one_line(self.statement), width.saturating_sub(taken + 1).max(least));
+        let statement = prose::clip(&collapse_whitespace(self.statement), width.saturating_sub(taken + 1).max(least));
         all.push(Span::styled(statement + " ", theme.code));
         all.extend(after);
         let mut line = Line::from(all);
@@ -135,7 +140,7 @@ impl StatementRow<'_> {
 
 /// The statements to be copied, each with its servers in a comment; None where the lesson shows none.
 pub(in crate::ui) fn to_copy(model: Model) -> Option<String> {
-    let rows = rows(model.shared.script.as_ref()?, model);
+    let rows = statement_rows(model.shared.script.as_ref()?, model);
     let one = |row: &StatementRow<'_>| {
         let nodes: Vec<&str> = row.answers.iter().map(|answer| answer.node.as_str()).collect();
         format!("-- on {}\n{};", nodes.join(", "), row.statement.trim_end_matches([';', ' ', '\n']))

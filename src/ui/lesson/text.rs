@@ -7,41 +7,45 @@ use crate::model::lessons::script::{QuizQuestion, Script, StepKind, without_pred
 
 /// A sentence of the lab. While the lesson asks a question, it doesn't say what will happen next.
 pub(in crate::ui) fn without_answer<'a>(model: Model, text: &'a str) -> Cow<'a, str> {
-    if model.shared.script.as_ref().is_some_and(Script::asks) { without_predictions(text).into() } else { text.into() }
+    if model.shared.script.as_ref().is_some_and(Script::is_awaiting_answer) {
+        without_predictions(text).into()
+    } else {
+        text.into()
+    }
 }
 
 /// The choices of the present text, if it is a question, each with its digit.
 pub(in crate::ui) fn choices(script: &Script) -> impl Iterator<Item = (usize, &String)> {
-    (1..).zip(question(script).into_iter().flat_map(|question| &question.choices))
+    (1..).zip(current_question(script).into_iter().flat_map(|question| &question.choices))
 }
 
 /// The present text, if it is a question.
-pub(super) fn question(script: &Script) -> Option<&QuizQuestion> {
-    script.question(script.text_at()?)
+pub(super) fn current_question(script: &Script) -> Option<&QuizQuestion> {
+    script.question_at_step(script.displayed_text_index()?)
 }
 
 /// The present text with its choices, in markdown.
 pub(in crate::ui) fn text(script: &Script) -> String {
     let choices: String = choices(script).map(|(digit, choice)| format!("\n{digit}. {choice}")).collect();
     let gap = if choices.is_empty() { "" } else { "\n" };
-    format!("{}{gap}{choices}", narration(script))
+    format!("{}{gap}{choices}", current_narration(script))
 }
 
 /// The text that is read now, or was read last, with the hints taken.
-pub(super) fn narration(script: &Script) -> String {
-    let Some(step) = script.text_step() else { return script.summary.clone() };
-    let present = script.step().filter(|_| script.reread.is_none());
+pub(super) fn current_narration(script: &Script) -> String {
+    let Some(step) = script.displayed_text_step() else { return script.summary.clone() };
+    let present = script.current_step().filter(|_| script.reread.is_none());
     let hints = present.into_iter().flat_map(|step| &step.hints).take(script.hints);
     let hints: String = hints.map(|hint| format!("\n\n*Hint:* {hint}")).collect();
-    in_markdown(script, &step.kind) + &hints
+    step_markdown(script, &step.kind) + &hints
 }
 
-fn in_markdown(script: &Script, kind: &StepKind) -> String {
+fn step_markdown(script: &Script, kind: &StepKind) -> String {
     match kind {
         StepKind::Say(text) | StepKind::Observe(text) | StepKind::Task(text) => text.clone(),
         StepKind::Ask(question) => question.text.clone(),
         StepKind::Reveal(of) => {
-            let Some(question) = script.question(*of) else { return String::new() };
+            let Some(question) = script.question_at_step(*of) else { return String::new() };
             let right = question.correct_choice();
             let verdict = match script.answers.get(of) {
                 Some(n) if *n == question.answer => format!("✔ Right: **{right}**"),

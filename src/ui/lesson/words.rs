@@ -24,20 +24,20 @@ pub struct LessonText {
 }
 
 /// What the lesson says now; None without a lesson or before its first text.
-pub fn words(lab: &Lab) -> Option<LessonText> {
+pub fn current_lesson_text(lab: &Lab) -> Option<LessonText> {
     let mut script = lab.shared.script.clone()?;
     script.answers.clear();
-    let step = script.text_step()?;
-    let kind = step.word();
-    let values = lab.metrics();
+    let step = script.displayed_text_step()?;
+    let kind = step.kind_name();
+    let values = lab.lesson_metric_values();
     let metrics = step.show.iter().filter(|_| kind != "ask").filter_map(|metric| values.get(&metric.to_string()));
     let answered = if let StepKind::Reveal(of) = step.kind { Some(of) } else { None };
     Some(LessonText {
         kind,
-        text: text::narration(&script),
-        question: text::question(&script).cloned(),
-        answers: answered.and_then(|of| Some((of, script.question(of)?.answer))),
+        text: text::current_narration(&script),
+        question: text::current_question(&script).cloned(),
+        answers: answered.and_then(|of| Some((of, script.question_at_step(of)?.answer))),
         metrics: metrics.cloned().collect(),
-        sql: sql_answers::executed(&script, lab.first()),
+        sql: sql_answers::executed_statements(&script, lab.first_group()),
     })
 }

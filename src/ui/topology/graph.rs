@@ -8,9 +8,9 @@ use ratatui::widgets::Widget;
 use crate::model::Stamp;
 use crate::ui::prose;
 use crate::ui::theme::Theme;
-use crate::ui::topology::{NodeCard, NodeTree, StreamState, fork_of};
+use crate::ui::topology::{NodeCard, NodeTree, StreamState, describe_node_fork};
 use crate::ui::view::View;
-use crate::ui::widgets::{self, put};
+use crate::ui::widgets::{self, draw_text_at};
 
 /// The narrowest and the widest box.
 const WIDTHS: (u16, u16) = (17, 26);
@@ -24,7 +24,7 @@ const WIDE: u16 = 70;
 /// Where each branch's box goes; None when they don't all fit.
 pub(super) fn layout(tree: &NodeTree, area: Rect) -> Option<Vec<Rect>> {
     let levels = tree.branches.iter().map(|b| b.depth + 1).max()? as u16;
-    let leaves = tree.leaves();
+    let leaves = tree.leaf_count();
     let slot = area.width / leaves;
     let links = |height: u16| if levels < 2 { 0 } else { (area.height.saturating_sub(levels * height)) / (levels - 1) };
     let height = if links(5) >= 2 || levels < 2 { 5 } else { 4 };
@@ -35,11 +35,11 @@ pub(super) fn layout(tree: &NodeTree, area: Rect) -> Option<Vec<Rect>> {
     let widest = if area.width >= WIDE { WIDTHS.1 + 8 } else { WIDTHS.1 };
     let (width, gap) = ((slot - 1).min(widest), links(height).min(4));
     let slot = slot.min(width + 10);
-    let all = widgets::middle(area, (slot * leaves, levels * height + (levels - 1) * gap));
+    let all = widgets::centred_area(area, (slot * leaves, levels * height + (levels - 1) * gap));
     let mut middles = vec![0; tree.branches.len()];
     let mut next = 0;
-    for root in tree.roots() {
-        spread(tree, root, slot, &mut next, &mut middles);
+    for root in tree.root_indices() {
+        assign_box_centres(tree, root, slot, &mut next, &mut middles);
     }
     let boxes = tree.branches.iter().zip(middles).map(|(branch, middle)| {
         Rect::new(all.x + middle - width / 2, all.y + branch.depth as u16 * (height + gap), width, height)
@@ -48,53 +48,62 @@ pub(super) fn layout(tree: &NodeTree, area: Rect) -> Option<Vec<Rect>> {
 }
 
 /// Leaves side by side, each parent over the middle of its children.
-fn spread(tree: &NodeTree, at: usize, slot: u16, next: &mut u16, middles: &mut [u16]) -> u16 {
-    let found: Vec<u16> = tree.children(at).map(|child| spread(tree, child, slot, next, middles)).collect();
-    middles[at] = if let (Some(first), Some(last)) = (found.first(), found.last()) {
+fn assign_box_centres(
+    tree: &NodeTree,
+    branch_index: usize,
+    column_width: u16,
+    next_leaf: &mut u16,
+    middles: &mut [u16],
+) -> u16 {
+    let found: Vec<u16> = tree
+        .child_indices(branch_index)
+        .map(|child| assign_box_centres(tree, child, column_width, next_leaf, middles))
+        .collect();
+    middles[branch_index] = if let (Some(first), Some(last)) = (found.first(), found.last()) {
         u16::midpoint(*first, *last)
     } else {
-        *next += 1;
-        (*next - 1) * slot + slot / 2
+        *next_leaf += 1;
+        (*next_leaf - 1) * column_width + column_width / 2
     };
-    middles[at]
+    middles[branch_index]
 }
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], view: &View, header: &str) {
     let theme = &view.theme;
     for at in 0..boxes.len() {
-        links(buf, area, tree, boxes, at, theme);
+        draw_standby_links(buf, area, tree, boxes, at, theme);
     }
     for (at, rect) in boxes.iter().enumerate() {
         draw_box(buf, *rect, &NodeCard::of(tree, at, theme), tree.is_selected(at, view), theme);
-        clients(buf, area, tree, boxes, at, theme);
-        if let Some(fork) = fork_of(tree.model, tree.node(at), header) {
-            on_border(buf, *rect, rect.bottom() - 1, &fork, theme.dim);
+        draw_clients(buf, area, tree, boxes, at, theme);
+        if let Some(fork) = describe_node_fork(tree.model, tree.node(at), header) {
+            draw_text_on_border(buf, *rect, rect.bottom() - 1, &fork, theme.dim);
         }
     }
-    partition(buf, area, tree, boxes, theme);
+    draw_network_partition(buf, area, tree, boxes, theme);
 }
 
 /// Marks the cut between nodes without an upstream, as after a promotion on one side of it.
-fn partition(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], theme: &Theme) {
-    for (one, next) in tree.roots().zip(tree.roots().skip(1)) {
+fn draw_network_partition(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], theme: &Theme) {
+    for (one, next) in tree.root_indices().zip(tree.root_indices().skip(1)) {
         let left = boxes[one];
         let gap = boxes[next].x.saturating_sub(left.right());
-        if gap == 0 || !tree.is_cut(one, next) {
+        if gap == 0 || !tree.is_link_cut(one, next) {
             continue;
         }
         let x = left.right() + gap / 2;
         for y in left.y..area.bottom() {
-            put(buf, area, x, y, if y == left.y + 1 { "╳" } else { "╎" }, theme.bad);
+            draw_text_at(buf, area, x, y, if y == left.y + 1 { "╳" } else { "╎" }, theme.bad);
         }
         if gap > 4 {
-            put(buf, area, x - 1, left.y, "cut", theme.bad);
+            draw_text_at(buf, area, x - 1, left.y, "cut", theme.bad);
         }
     }
 }
 
 fn draw_box(buf: &mut Buffer, rect: Rect, card: &NodeCard, selected: bool, theme: &Theme) {
-    widgets::frame(selected, theme).render(rect, buf);
-    let inner = widgets::inside(rect);
+    widgets::border_block(selected, theme).render(rect, buf);
+    let inner = widgets::inside_border(rect);
     let available = usize::from(inner.width).saturating_sub(2);
     let (x, right) = (inner.x + 1, inner.right().saturating_sub(1));
     let at_right = |text: &str| right.saturating_sub(prose::width(text) as u16);
@@ -104,89 +113,90 @@ fn draw_box(buf: &mut Buffer, rect: Rect, card: &NodeCard, selected: bool, theme
     // The region is shown whole or not at all.
     let head = if prose::width(&head) > left { head.split(" (").next().unwrap_or_default() } else { &head };
     let head = prose::clip(head, left);
-    put(buf, inner, x, inner.y, &head, card.badge.style);
-    put(buf, inner, at_right(card.badge.word), inner.y, card.badge.word, card.badge.style);
+    draw_text_at(buf, inner, x, inner.y, &head, card.badge.style);
+    draw_text_at(buf, inner, at_right(card.badge.word), inner.y, card.badge.word, card.badge.style);
     let full = format!("{}{}", card.timeline, card.began_by);
     let fits = prose::width(&card.lsn) + 1 + prose::width(&full) <= available;
     let timeline = if fits { &full } else { &card.timeline };
     // Clipped without a mark, a position would read as another one.
     let lsn = prose::clip(&card.lsn, available.saturating_sub(prose::width(timeline) + 1));
-    put(buf, inner, x, inner.y + 1, &lsn, card.value);
-    put(buf, inner, at_right(timeline), inner.y + 1, timeline, theme.dim);
-    put(buf, inner, x, inner.y + 2, &prose::clip(&card.note, available), card.warning.unwrap_or_default());
+    draw_text_at(buf, inner, x, inner.y + 1, &lsn, card.value);
+    draw_text_at(buf, inner, at_right(timeline), inner.y + 1, timeline, theme.dim);
+    draw_text_at(buf, inner, x, inner.y + 2, &prose::clip(&card.note, available), card.warning.unwrap_or_default());
 }
 
 /// The clients, where they write or their route has a fault: an arrow over a root, else on the box's border, as its own link is above.
-fn clients(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], at: usize, theme: &Theme) {
-    let rect = boxes[at];
-    let over = tree.branches[at].parent.is_none() && rect.y > area.y;
-    let available = if over { to_next_box(boxes, at) } else { usize::from(rect.width).saturating_sub(2) };
+fn draw_clients(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], branch_index: usize, theme: &Theme) {
+    let rect = boxes[branch_index];
+    let over = tree.branches[branch_index].parent.is_none() && rect.y > area.y;
+    let available =
+        if over { distance_to_next_box(boxes, branch_index) } else { usize::from(rect.width).saturating_sub(2) };
     let available = available.saturating_sub(prose::width("▼ clients "));
-    let remark = tree.clients_label(at, available);
-    let Some((sign, style)) = tree.clients_sign(at, '▼', remark.is_some(), theme) else { return };
+    let remark = tree.client_link_label(branch_index, available);
+    let Some((sign, style)) = tree.client_link_glyph(branch_index, '▼', remark.is_some(), theme) else { return };
     let text = format!("{sign} clients {}", prose::clip(&remark.unwrap_or_default(), available));
     if over {
-        put(buf, area, middle(rect), rect.y - 1, text.trim_end(), style);
+        draw_text_at(buf, area, centre_x(rect), rect.y - 1, text.trim_end(), style);
     } else {
-        on_border(buf, rect, rect.y, text.trim_end(), style);
+        draw_text_on_border(buf, rect, rect.y, text.trim_end(), style);
     }
 }
 
 /// Words on a box's border, if they fit: the lines inside are for what is always shown.
-fn on_border(buf: &mut Buffer, rect: Rect, y: u16, text: &str, style: Style) {
+fn draw_text_on_border(buf: &mut Buffer, rect: Rect, y: u16, text: &str, style: Style) {
     let available = usize::from(rect.width).saturating_sub(2);
     if let Some(text) = prose::first_fitting([&format!(" {text} "), text], available) {
-        put(buf, rect, rect.x + 1, y, text, style);
+        draw_text_at(buf, rect, rect.x + 1, y, text, style);
     }
 }
 
 /// From a node to each of its standbys.
-fn links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], parent: usize, theme: &Theme) {
-    let Some(first) = tree.children(parent).next() else { return };
-    let (from, y, end) = (middle(boxes[parent]), boxes[parent].bottom(), boxes[first].y);
+fn draw_standby_links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], parent: usize, theme: &Theme) {
+    let Some(first) = tree.child_indices(parent).next() else { return };
+    let (from, y, end) = (centre_x(boxes[parent]), boxes[parent].bottom(), boxes[first].y);
     let bus = if end - y >= 3 { y + 1 } else { y };
-    let middles: Vec<u16> = tree.children(parent).map(|child| middle(boxes[child])).collect();
-    trunk(buf, area, (from, y, bus), &middles, theme.dim);
-    for (child, x) in tree.children(parent).zip(middles) {
-        let subscription = tree.subscription(child);
+    let middles: Vec<u16> = tree.child_indices(parent).map(|child| centre_x(boxes[child])).collect();
+    draw_link_trunk(buf, area, (from, y, bus), &middles, theme.dim);
+    for (child, x) in tree.child_indices(parent).zip(middles) {
+        let subscription = tree.upstream_stream_state(child);
         for row in bus + 1..end {
-            put(buf, area, x, row, stem(subscription, row + 1 == end), subscription.style(theme));
+            draw_text_at(buf, area, x, row, link_glyph(subscription, row + 1 == end), subscription.style(theme));
         }
         // Up to the next box's stem. A fault is worth a warning even where bytes still flow.
-        let available = to_next_box(boxes, child).saturating_sub(4);
-        let remark = tree.upstream_label(child, available);
+        let available = distance_to_next_box(boxes, child).saturating_sub(4);
+        let remark = tree.upstream_link_label(child, available);
         let style =
             if remark.is_none() || subscription == StreamState::Cut { subscription.style(theme) } else { theme.warn };
-        put(
+        draw_text_at(
             buf,
             area,
             x + 2,
             end - 1,
-            &prose::clip(remark.as_deref().unwrap_or(subscription.word()), available),
+            &prose::clip(remark.as_deref().unwrap_or(subscription.label()), available),
             style,
         );
         if subscription == StreamState::Live(true) {
             let down = (y..bus).map(|row| (from, row));
-            let along = from_to(from, x).map(|x| (x, bus));
+            let along = coordinates_between(from, x).map(|x| (x, bus));
             let path: Vec<_> = down.chain(along).chain((bus + 1..end - 1).map(|row| (x, row))).collect();
-            pulse(buf, area, &path, tree.model.shared.now, theme);
+            draw_moving_dots(buf, area, &path, tree.model.shared.now, theme);
         }
     }
 }
 
 /// From a box's middle to that of the next one on its level.
-fn to_next_box(boxes: &[Rect], at: usize) -> usize {
-    let here = boxes[at];
-    let right = boxes.iter().filter(|r| r.y == here.y && r.x > here.x).map(|r| middle(*r)).min();
-    usize::from(right.map_or(here.width, |x| x - middle(here)))
+fn distance_to_next_box(boxes: &[Rect], box_index: usize) -> usize {
+    let here = boxes[box_index];
+    let right = boxes.iter().filter(|r| r.y == here.y && r.x > here.x).map(|r| centre_x(*r)).min();
+    usize::from(right.map_or(here.width, |x| x - centre_x(here)))
 }
 
-fn middle(rect: Rect) -> u16 {
+fn centre_x(rect: Rect) -> u16 {
     rect.x + rect.width / 2
 }
 
-fn stem(subscription: StreamState, last: bool) -> &'static str {
-    match (subscription, last) {
+fn link_glyph(stream_state: StreamState, is_arrowhead: bool) -> &'static str {
+    match (stream_state, is_arrowhead) {
         (StreamState::Live(_), true) => "▼",
         (StreamState::Live(_) | StreamState::Cut, false) => "┃",
         (StreamState::Silent, true) => "▽",
@@ -197,18 +207,25 @@ fn stem(subscription: StreamState, last: bool) -> &'static str {
 }
 
 /// The stem below the parent and the bar over its children, joined.
-fn trunk(buf: &mut Buffer, area: Rect, (from, y, bus): (u16, u16, u16), children: &[u16], style: Style) {
+fn draw_link_trunk(buf: &mut Buffer, area: Rect, (from, y, bus): (u16, u16, u16), children: &[u16], style: Style) {
     for row in y..bus {
-        put(buf, area, from, row, "┃", style);
+        draw_text_at(buf, area, from, row, "┃", style);
     }
     let (left, right) = children.iter().fold((from, from), |(left, right), x| (left.min(*x), right.max(*x)));
     for x in left..=right {
-        put(buf, area, x, bus, joint((x == from, children.contains(&x)), (x > left, x < right)), style);
+        draw_text_at(
+            buf,
+            area,
+            x,
+            bus,
+            junction_glyph((x == from, children.contains(&x)), (x > left, x < right)),
+            style,
+        );
     }
 }
 
 /// The character that joins the lines that leave a cell in these directions.
-pub(super) fn joint((up, down): (bool, bool), (left, right): (bool, bool)) -> &'static str {
+pub(super) fn junction_glyph((up, down): (bool, bool), (left, right): (bool, bool)) -> &'static str {
     match (up, down, left, right) {
         (false, false, ..) => "━",
         (true, true, false, false) => "┃",
@@ -225,16 +242,16 @@ pub(super) fn joint((up, down): (bool, bool), (left, right): (bool, bool)) -> &'
 }
 
 /// The columns or rows from one to another, in either direction.
-pub(super) fn from_to(from: u16, to: u16) -> impl Iterator<Item = u16> {
+pub(super) fn coordinates_between(from: u16, to: u16) -> impl Iterator<Item = u16> {
     (0..=from.abs_diff(to)).map(move |step| if from <= to { from + step } else { from - step })
 }
 
 /// Dots that move along a path: at least one, however short it is.
-pub(super) fn pulse(buf: &mut Buffer, area: Rect, path: &[(u16, u16)], now: Stamp, theme: &Theme) {
+pub(super) fn draw_moving_dots(buf: &mut Buffer, area: Rect, path: &[(u16, u16)], now: Stamp, theme: &Theme) {
     let (step, every) = ((now.0 / 80_000) as usize, path.len().clamp(1, 12));
     for (i, (x, y)) in path.iter().enumerate() {
         if (i + every - step % every).is_multiple_of(every) {
-            put(buf, area, *x, *y, "●", theme.good);
+            draw_text_at(buf, area, *x, *y, "●", theme.good);
         }
     }
 }

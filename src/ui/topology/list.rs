@@ -6,7 +6,7 @@ use ratatui::macros::{line, span};
 use ratatui::text::Span;
 
 use crate::ui::theme::Theme;
-use crate::ui::topology::{NodeCard, NodeTree, StreamState, fork_of};
+use crate::ui::topology::{NodeCard, NodeTree, StreamState, describe_node_fork};
 use crate::ui::view::View;
 use crate::ui::{prose, widgets};
 
@@ -23,26 +23,27 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, view: &View,
     let theme = &view.theme;
     for (at, rect) in layout(tree, area, view) {
         let (card, depth) = (NodeCard::of(tree, at, theme), tree.branches[at].depth);
-        let head = head(&card, rect, depth, theme);
+        let head = node_heading_spans(&card, rect, depth, theme);
         // The note has a line of its own, or stands behind the head.
         let used = if rect.height > 1 { 3 } else { 1 + prose::width_of(&head) };
         let available = usize::from(rect.width).saturating_sub(used + 4 * depth);
-        let note = note(tree, at, &card.note, available);
+        let note = note_with_link_faults(tree, at, &card.note, available);
         let chosen = tree.is_selected(at, view);
         if chosen {
-            buf.set_style(widgets::top(rect, 1), theme.selected);
+            buf.set_style(widgets::top_rows(rect, 1), theme.selected);
         }
         let mut first = vec![Span::styled(if chosen { "▸" } else { " " }, theme.key)];
-        first.extend(arrow(tree, at, theme));
+        first.extend(upstream_arrow_spans(tree, at, theme));
         first.extend(head);
         if rect.height > 1 {
             // Where the frame can't fit the timelines, each primary shows where its own forked off.
-            let with_fork = fork_of(tree.model, tree.node(at), header).map(|fork| joined(&[&note, &fork]));
+            let with_fork =
+                describe_node_fork(tree.model, tree.node(at), header).map(|fork| join_non_empty(&[&note, &fork]));
             let note = prose::first_fitting(with_fork, available).unwrap_or(note);
-            let below = if tree.children(at).next().is_some() { "┃ " } else { "  " };
+            let below = if tree.child_indices(at).next().is_some() { "┃ " } else { "  " };
             let stems = span!(theme.dim; "{}{below}", tree_guides(tree, at));
             let second = line![" ", stems, Span::styled(note, card.warning.unwrap_or(theme.dim))];
-            widgets::line(buf, widgets::below(rect, 1), second);
+            widgets::line(buf, widgets::skip_top_rows(rect, 1), second);
         } else {
             first.push(Span::styled(fit_note(&note, available, rect.width), card.warning.unwrap_or_default()));
         }
@@ -51,13 +52,13 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, view: &View,
 }
 
 /// What is wrong with the link and with the clients' route comes before the node's own note; shortened if space is tight.
-fn note(tree: &NodeTree, at: usize, own: &str, available: usize) -> String {
-    let link = tree.upstream_label(at, 0).unwrap_or_default();
-    let Some(clients) = tree.clients_label(at, 0) else { return joined(&[&link, own]) };
+fn note_with_link_faults(tree: &NodeTree, branch_index: usize, node_note: &str, max_width: usize) -> String {
+    let link = tree.upstream_link_label(branch_index, 0).unwrap_or_default();
+    let Some(clients) = tree.client_link_label(branch_index, 0) else { return join_non_empty(&[&link, node_note]) };
     let clients = format!("clients {clients}");
-    let wanted = [joined(&[&link, &clients, own]), joined(&[&link, &clients])];
-    let least = if link.is_empty() { clients } else { joined(&[&link, own]) };
-    prose::first_fitting(wanted, available).unwrap_or(least)
+    let wanted = [join_non_empty(&[&link, &clients, node_note]), join_non_empty(&[&link, &clients])];
+    let least = if link.is_empty() { clients } else { join_non_empty(&[&link, node_note]) };
+    prose::first_fitting(wanted, max_width).unwrap_or(least)
 }
 
 /// The note behind the head, in a list of this `width`; where it doesn't fit, its first part, which matters most.
@@ -71,32 +72,32 @@ fn fit_note(note: &str, available: usize, width: u16) -> String {
     if width < 44 { note.split(',').next().unwrap_or_default().to_owned() } else { note }
 }
 
-fn joined(texts: &[&str]) -> String {
+fn join_non_empty(texts: &[&str]) -> String {
     texts.iter().copied().filter(|text| !text.is_empty()).collect::<Vec<_>>().join(" · ")
 }
 
 /// The lines that continue below a node, to later siblings of its ancestors and of its own.
-fn tree_guides(tree: &NodeTree, at: usize) -> String {
-    let branch = &tree.branches[at];
+fn tree_guides(tree: &NodeTree, branch_index: usize) -> String {
+    let branch = &tree.branches[branch_index];
     branch
         .parent
         .map_or_else(String::new, |parent| tree_guides(tree, parent) + if branch.last { "    " } else { "┃   " })
 }
 
-fn arrow(tree: &NodeTree, at: usize, theme: &Theme) -> Vec<Span<'static>> {
-    let Some(parent) = tree.branches[at].parent else { return Vec::new() };
-    let subscription = tree.subscription(at);
+fn upstream_arrow_spans(tree: &NodeTree, branch_index: usize, theme: &Theme) -> Vec<Span<'static>> {
+    let Some(parent) = tree.branches[branch_index].parent else { return Vec::new() };
+    let subscription = tree.upstream_stream_state(branch_index);
     let line = match subscription {
         StreamState::Live(_) => "━▶ ",
         StreamState::Silent => "╍▷ ",
         StreamState::Cut => "╳▷ ",
         StreamState::Gone => "┄  ",
     };
-    let joint = if tree.branches[at].last { "┗" } else { "┣" };
+    let joint = if tree.branches[branch_index].last { "┗" } else { "┣" };
     vec![Span::styled(tree_guides(tree, parent) + joint, theme.dim), Span::styled(line, subscription.style(theme))]
 }
 
-fn head(card: &NodeCard, rect: Rect, depth: usize, theme: &Theme) -> Vec<Span<'static>> {
+fn node_heading_spans(card: &NodeCard, rect: Rect, depth: usize, theme: &Theme) -> Vec<Span<'static>> {
     let mut spans = vec![span!(card.badge.style; "{} {} {} ", card.badge.glyph, card.name, card.badge.word)];
     // In a single short line, the note matters more than the position.
     if rect.height > 1 || rect.width >= 44 {

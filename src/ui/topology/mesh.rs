@@ -13,7 +13,7 @@ use crate::ui::subscriptions::SubscriptionArrow;
 use crate::ui::theme::Theme;
 use crate::ui::topology::{NodeTree, graph, list, ring};
 use crate::ui::view::View;
-use crate::ui::widgets::{self, put};
+use crate::ui::widgets::{self, draw_text_at};
 
 /// Space between two groups for an arrow with a word over it.
 const ARROW: u16 = 15;
@@ -33,36 +33,40 @@ pub(super) struct GroupArea {
 }
 
 /// An area for each group; below them, why changes can't be applied.
-pub(super) fn parts(inner: Rect, lab: &Lab, view: &View) -> (Vec<GroupArea>, Rect) {
-    let why = (apply_errors(lab, usize::from(inner.width), &view.theme).len() as u16).min(inner.height / 3);
+pub(super) fn group_and_error_areas(inner: Rect, lab: &Lab, view: &View) -> (Vec<GroupArea>, Rect) {
+    let why = (apply_error_lines(lab, usize::from(inner.width), &view.theme).len() as u16).min(inner.height / 3);
     // An arrow shows what fails, too: the drawing takes priority over the reasons.
-    let hides_ring = ring(widgets::top(inner, inner.height - why), lab).is_none() && ring(inner, lab).is_some();
-    let above = if hides_ring { inner } else { widgets::top(inner, inner.height - why) };
-    let drawn = columns(above, lab, ARROW).or_else(|| ring(above, lab)).or_else(|| columns(above, lab, 0));
-    (drawn.unwrap_or_else(|| rows(above, lab, view)), widgets::below(inner, above.height))
+    let hides_ring =
+        ring_layout(widgets::top_rows(inner, inner.height - why), lab).is_none() && ring_layout(inner, lab).is_some();
+    let above = if hides_ring { inner } else { widgets::top_rows(inner, inner.height - why) };
+    let drawn = side_by_side_layout(above, lab, ARROW)
+        .or_else(|| ring_layout(above, lab))
+        .or_else(|| side_by_side_layout(above, lab, 0));
+    (drawn.unwrap_or_else(|| stacked_layout(above, lab, view)), widgets::skip_top_rows(inner, above.height))
 }
 
-fn ring(area: Rect, lab: &Lab) -> Option<Vec<GroupArea>> {
-    let part = |(area, model)| GroupArea { area, boxes: ring::nodes(area, model), incoming: Rect::default() };
+fn ring_layout(area: Rect, lab: &Lab) -> Option<Vec<GroupArea>> {
+    let part = |(area, model)| GroupArea { area, boxes: ring::node_areas(area, model), incoming: Rect::default() };
     Some(ring::layout(area, lab)?.into_iter().zip(lab.iter()).map(part).collect())
 }
 
 /// Side by side, each as wide as its nodes need; `between` is kept free for arrows, which only two groups have.
-fn columns(area: Rect, lab: &Lab, between: u16) -> Option<Vec<GroupArea>> {
+fn side_by_side_layout(area: Rect, lab: &Lab, gap_width: u16) -> Option<Vec<GroupArea>> {
     let trees: Vec<NodeTree> = lab.iter().map(NodeTree::of).collect();
-    let is_pair = trees.len() == 2 && trees.iter().all(|tree| tree.roots().count() == 1);
-    if between > 0 && (!is_pair || lab.shared.subscription_status.is_empty()) {
+    let is_pair = trees.len() == 2 && trees.iter().all(|tree| tree.root_indices().count() == 1);
+    if gap_width > 0 && (!is_pair || lab.shared.subscription_status.is_empty()) {
         return None;
     }
-    let leaves: u16 = trees.iter().map(NodeTree::leaves).sum();
-    let each = (area.width.checked_sub(between)? / leaves.max(1)).min(2 * COLUMN);
-    let most = if between > 0 { 0 } else { lab.iter().map(|model| model.incoming().count()).max()? as u16 };
+    let leaves: u16 = trees.iter().map(NodeTree::leaf_count).sum();
+    let each = (area.width.checked_sub(gap_width)? / leaves.max(1)).min(2 * COLUMN);
+    let most =
+        if gap_width > 0 { 0 } else { lab.iter().map(|model| model.incoming_subscriptions().count()).max()? as u16 };
     let height = area.height.checked_sub(most)?;
-    let mut x = area.x + (area.width - between - each * leaves) / 2;
+    let mut x = area.x + (area.width - gap_width - each * leaves) / 2;
     let mut parts = Vec::with_capacity(trees.len());
     for tree in &trees {
-        let column = Rect { x, y: area.y, width: each * tree.leaves(), height };
-        x = column.right() + between;
+        let column = Rect { x, y: area.y, width: each * tree.leaf_count(), height };
+        x = column.right() + gap_width;
         parts.push(GroupArea { area: column, boxes: graph::layout(tree, column)?, incoming: Rect::default() });
     }
     // The primaries stand side by side, however deep the trees below them are.
@@ -79,7 +83,7 @@ fn columns(area: Rect, lab: &Lab, between: u16) -> Option<Vec<GroupArea>> {
 }
 
 /// One below the other. Where not all nodes have a line, the group shown has all of its own, and the others their primary's.
-fn rows(area: Rect, lab: &Lab, view: &View) -> Vec<GroupArea> {
+fn stacked_layout(area: Rect, lab: &Lab, view: &View) -> Vec<GroupArea> {
     let all: Vec<u16> = lab.iter().map(|model| model.nodes.len() as u16).collect();
     let (nodes, groups) = (all.iter().sum::<u16>(), all.len() as u16);
     let own_lines = nodes + groups <= area.height;
@@ -100,8 +104,8 @@ fn rows(area: Rect, lab: &Lab, view: &View) -> Vec<GroupArea> {
         } else {
             // Beside the name and role of its primary.
             let available = area.width.saturating_sub(NAMED);
-            let taken =
-                describe_incoming(model, available, &view.theme).map_or(0, |(text, _)| prose::width(&text) as u16 + 1);
+            let taken = describe_incoming_changes(model, available, &view.theme)
+                .map_or(0, |(text, _)| prose::width(&text) as u16 + 1);
             let free = area.width - taken;
             (Rect { width: free, ..whole }, Rect { x: area.x + free, width: taken, height: lines.min(1), y })
         };
@@ -113,46 +117,46 @@ fn rows(area: Rect, lab: &Lab, view: &View) -> Vec<GroupArea> {
 
 /// Returns whether it is a drawing.
 pub(super) fn render(buf: &mut Buffer, inner: Rect, lab: &Lab, view: &View) -> bool {
-    let (parts, foot) = parts(inner, lab, view);
+    let (parts, foot) = group_and_error_areas(inner, lab, view);
     let area = Rect { height: inner.height - foot.height, ..inner };
     let boxes: Vec<Rect> = parts.iter().map(|part| part.area).collect();
     if ring::layout(area, lab).is_some_and(|areas| areas == boxes) {
         ring::render(buf, area, &boxes, lab, view);
     } else {
         for (model, part) in lab.iter().zip(&parts) {
-            group(buf, part, model, view);
+            draw_group(buf, part, model, view);
         }
         if let [left, right] = &parts[..]
             && right.area.x >= left.area.right() + ARROW
             && let (Some(left), Some(right)) = (left.boxes.first(), right.boxes.first())
         {
-            arrows(buf, inner, lab, [*left, *right], &view.theme);
+            draw_subscription_arrows(buf, inner, lab, [*left, *right], &view.theme);
         }
     }
-    widgets::lines(buf, foot, apply_errors(lab, usize::from(inner.width), &view.theme));
+    widgets::lines(buf, foot, apply_error_lines(lab, usize::from(inner.width), &view.theme));
     parts.iter().all(|part| !part.boxes.is_empty())
 }
 
 /// The nodes of a group, and its subscriptions by name.
-fn group(buf: &mut Buffer, part: &GroupArea, model: Model, view: &View) {
+fn draw_group(buf: &mut Buffer, group_area: &GroupArea, model: Model, view: &View) {
     let (tree, theme) = (NodeTree::of(model), &view.theme);
-    if !part.boxes.is_empty() {
-        let area = Rect { height: part.incoming.y.saturating_sub(part.area.y), ..part.area };
-        graph::render(buf, area, &tree, &part.boxes, view, "");
+    if !group_area.boxes.is_empty() {
+        let area = Rect { height: group_area.incoming.y.saturating_sub(group_area.area.y), ..group_area.area };
+        graph::render(buf, area, &tree, &group_area.boxes, view, "");
         widgets::lines(
             buf,
-            part.incoming,
-            model.incoming().map(|subscription| subscription_line(model, subscription, theme)),
+            group_area.incoming,
+            model.incoming_subscriptions().map(|subscription| subscription_line(model, subscription, theme)),
         );
         return;
     }
-    list::render(buf, part.area, &tree, view, "");
+    list::render(buf, group_area.area, &tree, view, "");
     // Indented like the second line of a node, where it has a line of its own.
-    let indent = if part.incoming.x == part.area.x { "   " } else { " " };
+    let indent = if group_area.incoming.x == group_area.area.x { "   " } else { " " };
     if let Some((text, style)) =
-        describe_incoming(model, part.incoming.width.saturating_sub(indent.len() as u16), theme)
+        describe_incoming_changes(model, group_area.incoming.width.saturating_sub(indent.len() as u16), theme)
     {
-        widgets::line(buf, part.incoming, Line::styled(format!("{indent}{text}"), style));
+        widgets::line(buf, group_area.incoming, Line::styled(format!("{indent}{text}"), style));
     }
 }
 
@@ -167,9 +171,9 @@ fn subscription_line(model: Model, subscription: &SubscriptionStatus, theme: &Th
 }
 
 /// What a group gets: "gets b, c · misses d (cut)"; where that is too long, only what it misses.
-fn describe_incoming(model: Model, available: u16, theme: &Theme) -> Option<(String, Style)> {
+fn describe_incoming_changes(model: Model, max_width: u16, theme: &Theme) -> Option<(String, Style)> {
     let arrows = model
-        .incoming()
+        .incoming_subscriptions()
         .map(|subscription| (subscription.from.as_str(), SubscriptionArrow::of(model.shared, subscription, theme)));
     let (healthy, unhealthy): (Vec<_>, Vec<_>) = arrows.partition(|(_, arrow)| arrow.is_healthy);
     let names: Vec<&str> = healthy.iter().map(|(from, _)| *from).collect();
@@ -177,14 +181,14 @@ fn describe_incoming(model: Model, available: u16, theme: &Theme) -> Option<(Str
     let each: Vec<String> = unhealthy.iter().map(|(from, arrow)| format!("{from} ({})", arrow.word)).collect();
     let misses = (!unhealthy.is_empty()).then(|| format!("misses {}", each.join(", ")));
     let all = gets.iter().chain(&misses).cloned().collect::<Vec<_>>().join(" · ");
-    let shown = if prose::width(&all) <= usize::from(available) { all } else { misses.or(gets)? };
+    let shown = if prose::width(&all) <= usize::from(max_width) { all } else { misses.or(gets)? };
     (!shown.is_empty()).then(|| {
-        (prose::clip(&shown, usize::from(available)), if unhealthy.is_empty() { theme.dim } else { theme.bad })
+        (prose::clip(&shown, usize::from(max_width)), if unhealthy.is_empty() { theme.dim } else { theme.bad })
     })
 }
 
 /// The subscriptions of two groups, between the boxes of their primaries.
-fn arrows(buf: &mut Buffer, area: Rect, lab: &Lab, [left, right]: [Rect; 2], theme: &Theme) {
+fn draw_subscription_arrows(buf: &mut Buffer, area: Rect, lab: &Lab, [left, right]: [Rect; 2], theme: &Theme) {
     let (x, width) = (left.right() + 1, right.x.saturating_sub(left.right() + 2));
     // The word is over the upper line, and under the lower one.
     let rows = [(false, left.y, left.y + 1), (true, left.bottom() - 1, left.bottom() - 2)];
@@ -193,23 +197,23 @@ fn arrows(buf: &mut Buffer, area: Rect, lab: &Lab, [left, right]: [Rect; 2], the
         let Some(subscription) = lab.shared.subscription_status.iter().find(is_outflow) else { continue };
         let arrow = SubscriptionArrow::of(&lab.shared, subscription, theme);
         let word = prose::clip(&arrow.word, usize::from(width));
-        put(buf, area, x + (width - prose::width(&word) as u16) / 2, word_at, &word, arrow.style);
+        draw_text_at(buf, area, x + (width - prose::width(&word) as u16) / 2, word_at, &word, arrow.style);
         let mut path: Vec<(u16, u16)> = (x..x + width).map(|at| (at, line_at)).collect();
         if back {
             path.reverse();
         }
         let Some((end, stem)) = path.split_last() else { continue };
         for (x, y) in stem {
-            put(buf, area, *x, *y, arrow.line, arrow.style);
+            draw_text_at(buf, area, *x, *y, arrow.line, arrow.style);
         }
-        put(buf, area, end.0, end.1, arrow.ends[usize::from(back)], arrow.style);
+        draw_text_at(buf, area, end.0, end.1, arrow.ends[usize::from(back)], arrow.style);
         if arrow.is_healthy && source.writer.pulse.commits > 0 {
-            graph::pulse(buf, area, stem, lab.shared.now, theme);
+            graph::draw_moving_dots(buf, area, stem, lab.shared.now, theme);
         }
     }
 }
 
-fn apply_errors(lab: &Lab, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+fn apply_error_lines(lab: &Lab, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let trouble = |subscription: &SubscriptionStatus| {
         let why = subscription.last_error.as_deref()?;
         Some(prose::wrap(

@@ -10,7 +10,7 @@ use crate::ui::subscriptions::SubscriptionArrow;
 use crate::ui::theme::Theme;
 use crate::ui::topology::{NodeTree, StreamState, graph, side};
 use crate::ui::view::View;
-use crate::ui::widgets::{self, put};
+use crate::ui::widgets::{self, draw_text_at};
 use crate::ui::{node_badge, prose};
 
 /// The narrowest and the widest box.
@@ -25,7 +25,7 @@ const LEAVES: u16 = 6;
 
 /// A box for each group: two side by side, the third below them. None where they don't fit.
 pub(super) fn layout(area: Rect, lab: &Lab) -> Option<Vec<Rect>> {
-    let count = lab.count() as u16;
+    let count = lab.group_count() as u16;
     let others = lab.iter().map(|model| model.nodes.len().saturating_sub(1) as u16).max()?;
     let is_joined = !lab.shared.subscription_status.is_empty();
     let levels = count.checked_sub(1).filter(|levels| is_joined && (1..=2).contains(levels))?;
@@ -36,25 +36,25 @@ pub(super) fn layout(area: Rect, lab: &Lab) -> Option<Vec<Rect>> {
     }
     let whole = (area.width - 2 * width).min(BETWEEN.1) + 2 * width;
     let gap = (area.height - levels * height).min(2) * (levels - 1);
-    let Rect { x, y, .. } = widgets::middle(area, (whole, levels * height + gap));
+    let Rect { x, y, .. } = widgets::centred_area(area, (whole, levels * height + gap));
     let box_at = |x, y| Rect { x, y, width, height };
     let all = [box_at(x, y), box_at(x + whole - width, y), box_at(x + (whole - width) / 2, y + height + gap)];
     Some(all.into_iter().take(usize::from(count)).collect())
 }
 
 /// The nodes of a group: the box is its first one's, and each other one has a line at its end.
-pub(super) fn nodes(rect: Rect, model: Model) -> Vec<Rect> {
+pub(super) fn node_areas(rect: Rect, model: Model) -> Vec<Rect> {
     let others = model.nodes.len().saturating_sub(1);
     let line = |at: usize| Rect { y: rect.bottom() - 1 - (others - at) as u16, height: 1, ..rect };
     std::iter::once(rect).chain((0..others).map(line)).collect()
 }
 
 /// A node inside the box of its group: how its link is, its sign and name, and what is wrong with it.
-fn inner_line(buf: &mut Buffer, line: Rect, tree: &NodeTree, at: usize, view: &View) {
-    let (node, subscription) = (tree.node(at), tree.subscription(at));
-    let face = node_badge::of(tree.model, node, &view.theme);
+fn draw_node_line(buf: &mut Buffer, line: Rect, tree: &NodeTree, branch_index: usize, view: &View) {
+    let (node, subscription) = (tree.node(branch_index), tree.upstream_stream_state(branch_index));
+    let face = node_badge::badge_for_node(tree.model, node, &view.theme);
     let sign = match subscription {
-        _ if tree.branches[at].parent.is_none() => "  ",
+        _ if tree.branches[branch_index].parent.is_none() => "  ",
         StreamState::Live(_) => "┗▶",
         StreamState::Silent => "┗▷",
         StreamState::Cut => "┗╳",
@@ -64,10 +64,10 @@ fn inner_line(buf: &mut Buffer, line: Rect, tree: &NodeTree, at: usize, view: &V
     let whole = format!("{} {} {}", face.glyph, node.name, face.word);
     let text = if prose::width(&whole) <= available { whole } else { format!("{} {}", face.glyph, node.name) };
     let inside = Rect { x: line.x + 1, width: line.width.saturating_sub(2), ..line };
-    widgets::blank(buf, inside, &view.theme);
-    put(buf, inside, inside.x, inside.y, sign, subscription.style(&view.theme));
-    put(buf, inside, inside.x + 2, inside.y, &prose::clip(&text, available), face.style);
-    if tree.is_selected(at, view) {
+    widgets::clear_area(buf, inside, &view.theme);
+    draw_text_at(buf, inside, inside.x, inside.y, sign, subscription.style(&view.theme));
+    draw_text_at(buf, inside, inside.x + 2, inside.y, &prose::clip(&text, available), face.style);
+    if tree.is_selected(branch_index, view) {
         buf.set_style(inside, view.theme.selected);
     }
 }
@@ -76,19 +76,28 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, boxes: &[Rect], lab: &Lab, vi
     for (model, rect) in lab.iter().zip(boxes) {
         let tree = NodeTree::of(model);
         side::draw_box(buf, &tree, &[*rect], 0, view, "");
-        for (at, line) in nodes(*rect, model).into_iter().enumerate().skip(1) {
-            inner_line(buf, line, &tree, at, view);
+        for (at, line) in node_areas(*rect, model).into_iter().enumerate().skip(1) {
+            draw_node_line(buf, line, &tree, at, view);
         }
     }
     for subscription in &lab.shared.subscription_status {
-        if let Some((from, to)) = lab.group_by_name(&subscription.from).zip(lab.group_by_name(&subscription.to)) {
-            arrow(buf, area, &path(boxes, from, to), subscription, lab.nth(from), &view.theme);
+        if let Some((from, to)) =
+            lab.group_index_by_name(&subscription.from).zip(lab.group_index_by_name(&subscription.to))
+        {
+            draw_subscription_arrow(
+                buf,
+                area,
+                &arrow_path(boxes, from, to),
+                subscription,
+                lab.group_at(from),
+                &view.theme,
+            );
         }
     }
 }
 
 /// From one box to another. The two directions of a pair are next to each other.
-fn path(boxes: &[Rect], from: usize, to: usize) -> Vec<(u16, u16)> {
+fn arrow_path(boxes: &[Rect], from: usize, to: usize) -> Vec<(u16, u16)> {
     let (first, second) = (boxes[from.min(to)], boxes[from.max(to)]);
     // Of a box with three lines these are the first and the last one, else those beside the middle.
     let rows = |rect: Rect| (rect.y + rect.height / 2 - 1, rect.y + rect.height / 2 + 1);
@@ -111,7 +120,7 @@ fn path(boxes: &[Rect], from: usize, to: usize) -> Vec<(u16, u16)> {
     path
 }
 
-fn arrow(
+fn draw_subscription_arrow(
     buf: &mut Buffer,
     area: Rect,
     path: &[(u16, u16)],
@@ -123,19 +132,19 @@ fn arrow(
     for (at, here) in path.iter().enumerate() {
         let before = at.checked_sub(1).map(|at| path[at]);
         let sign = match (before, path.get(at + 1)) {
-            (Some(before), None) if before.0 == here.0 => upward(arrow.ends[0]),
+            (Some(before), None) if before.0 == here.0 => upward_arrowhead(arrow.ends[0]),
             (Some(before), None) => arrow.ends[usize::from(before.0 > here.0)],
-            (before, after) => line(&arrow, before.unwrap_or(*here), *here, after.copied().unwrap_or(*here)),
+            (before, after) => path_glyph(&arrow, before.unwrap_or(*here), *here, after.copied().unwrap_or(*here)),
         };
-        put(buf, area, here.0, here.1, sign, arrow.style);
+        draw_text_at(buf, area, here.0, here.1, sign, arrow.style);
     }
     if arrow.is_healthy && source.writer.pulse.commits > 0 {
-        graph::pulse(buf, area, &path[..path.len().saturating_sub(1)], source.shared.now, theme);
+        graph::draw_moving_dots(buf, area, &path[..path.len().saturating_sub(1)], source.shared.now, theme);
     }
 }
 
 /// The character that joins a cell to those before and after it. Corners are below an upper box.
-fn line(arrow: &SubscriptionArrow, before: (u16, u16), here: (u16, u16), after: (u16, u16)) -> &'static str {
+fn path_glyph(arrow: &SubscriptionArrow, before: (u16, u16), here: (u16, u16), after: (u16, u16)) -> &'static str {
     let is_vertical = before.0 == here.0 && after.0 == here.0;
     let is_corner = before.0 != after.0 && before.1 != after.1;
     match (is_vertical, is_corner) {
@@ -147,7 +156,7 @@ fn line(arrow: &SubscriptionArrow, before: (u16, u16), here: (u16, u16), after: 
     }
 }
 
-fn upward(end: &'static str) -> &'static str {
+fn upward_arrowhead(end: &'static str) -> &'static str {
     match end {
         "▶" => "▲",
         "▷" => "△",

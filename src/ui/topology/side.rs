@@ -8,9 +8,9 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::Widget;
 
 use crate::ui::theme::Theme;
-use crate::ui::topology::{NodeCard, NodeTree, StreamState, fork_of, graph};
+use crate::ui::topology::{NodeCard, NodeTree, StreamState, describe_node_fork, graph};
 use crate::ui::view::View;
-use crate::ui::widgets::{self, put};
+use crate::ui::widgets::{self, draw_text_at};
 use crate::ui::{node_badge, prose};
 
 /// Columns of the links at least, and at most.
@@ -32,7 +32,7 @@ pub(super) fn layout(tree: &NodeTree, area: Rect) -> Option<Vec<Rect>> {
     if deepest != 1 || right < WIDTHS.0 {
         return None;
     }
-    let rows = tree.leaves();
+    let rows = tree.leaf_count();
     // When space is short, a box's lower border is the next one's upper border.
     let (height, step) = match area.height / rows {
         each if each >= HEIGHTS.0 => (each.min(HEIGHTS.1), each.min(HEIGHTS.1)),
@@ -40,11 +40,11 @@ pub(super) fn layout(tree: &NodeTree, area: Rect) -> Option<Vec<Rect>> {
         _ => return None,
     };
     let gap = (area.width - left - right).min(LINKS.1);
-    let Rect { x, y: top, .. } = widgets::middle(area, (left + gap + right, step * (rows - 1) + height));
+    let Rect { x, y: top, .. } = widgets::centred_area(area, (left + gap + right, step * (rows - 1) + height));
     let mut row = 0;
     let box_for = |(at, branch): (usize, &super::Branch)| {
         let y = top + row * step;
-        let standbys = tree.children(at).count() as u16;
+        let standbys = tree.child_indices(at).count() as u16;
         row += u16::from(standbys == 0);
         if branch.parent.is_some() {
             return Rect { x: x + left + gap, y, width: right, height };
@@ -63,33 +63,35 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rec
         draw_box(buf, tree, boxes, at, view, header);
     }
     for at in 0..boxes.len() {
-        links(buf, area, tree, boxes, at, &view.theme);
+        draw_standby_links(buf, area, tree, boxes, at, &view.theme);
     }
 }
 
 /// The clients, where they write or their route has a fault.
-fn clients(tree: &NodeTree, at: usize, available: usize, theme: &Theme) -> Option<(String, Style)> {
-    let remark = tree.clients_label(at, available);
-    let (sign, style) = tree.clients_sign(at, '▲', remark.is_some(), theme)?;
+fn clients_label(tree: &NodeTree, branch_index: usize, max_width: usize, theme: &Theme) -> Option<(String, Style)> {
+    let remark = tree.client_link_label(branch_index, max_width);
+    let (sign, style) = tree.client_link_glyph(branch_index, '▲', remark.is_some(), theme)?;
     let texts = remark.map(|remark| format!("{sign} clients {remark}")).into_iter().chain([format!("{sign} clients")]);
-    Some((prose::first_fitting(texts, available)?, style))
+    Some((prose::first_fitting(texts, max_width)?, style))
 }
 
 /// What the lines don't show: of a standby its link; of a node without an upstream its clients, or that it is cut off from another such
 /// node, as after a promotion on one side of a cut.
-fn remark(tree: &NodeTree, at: usize, available: usize, theme: &Theme) -> Option<(String, Style)> {
-    if tree.branches[at].parent.is_none() {
-        let is_cut_off = || tree.roots().any(|other| other != at && tree.is_cut(at, other));
-        return clients(tree, at, available, theme)
+fn border_remark(tree: &NodeTree, branch_index: usize, max_width: usize, theme: &Theme) -> Option<(String, Style)> {
+    if tree.branches[branch_index].parent.is_none() {
+        let is_cut_off =
+            || tree.root_indices().any(|other| other != branch_index && tree.is_link_cut(branch_index, other));
+        return clients_label(tree, branch_index, max_width, theme)
             .or_else(|| is_cut_off().then(|| ("╳ cut off".to_owned(), theme.bad)));
     }
-    if let Some(remark) = tree.upstream_label(at, available) {
+    if let Some(remark) = tree.upstream_link_label(branch_index, max_width) {
         return Some((
-            truncate_at_word(&remark, available),
-            if tree.subscription(at) == StreamState::Cut { theme.bad } else { theme.warn },
+            truncate_at_word(&remark, max_width),
+            if tree.upstream_stream_state(branch_index) == StreamState::Cut { theme.bad } else { theme.warn },
         ));
     }
-    tree.clients_label(at, available).map(|remark| (prose::clip(&format!("clients {remark}"), available), theme.warn))
+    tree.client_link_label(branch_index, max_width)
+        .map(|remark| (prose::clip(&format!("clients {remark}"), max_width), theme.warn))
 }
 
 /// As much as fits: a clipped number would read as another one.
@@ -100,32 +102,39 @@ fn truncate_at_word(text: &str, available: usize) -> String {
 }
 
 /// The name and state are on the upper border, a remark on the lower one, unless that is the next box's upper one.
-pub(super) fn draw_box(buf: &mut Buffer, tree: &NodeTree, boxes: &[Rect], at: usize, view: &View, header: &str) {
-    let (theme, rect, selected) = (&view.theme, boxes[at], tree.is_selected(at, view));
-    let mut card = NodeCard::of(tree, at, theme);
-    if let Some(fork) = fork_of(tree.model, tree.node(at), header) {
+pub(super) fn draw_box(
+    buf: &mut Buffer,
+    tree: &NodeTree,
+    boxes: &[Rect],
+    branch_index: usize,
+    view: &View,
+    header: &str,
+) {
+    let (theme, rect, selected) = (&view.theme, boxes[branch_index], tree.is_selected(branch_index, view));
+    let mut card = NodeCard::of(tree, branch_index, theme);
+    if let Some(fork) = describe_node_fork(tree.model, tree.node(branch_index), header) {
         card.note = if card.note.is_empty() { fork } else { format!("{}, {fork}", card.note) };
     }
     let is_below = buf.cell((rect.x, rect.y)).is_some_and(|cell| cell.symbol() != " ");
-    widgets::frame(selected, theme).render(rect, buf);
+    widgets::border_block(selected, theme).render(rect, buf);
     if is_below && !selected {
-        put(buf, rect, rect.x, rect.y, "├", theme.border);
-        put(buf, rect, rect.right() - 1, rect.y, "┤", theme.border);
+        draw_text_at(buf, rect, rect.x, rect.y, "├", theme.border);
+        draw_text_at(buf, rect, rect.right() - 1, rect.y, "┤", theme.border);
     }
-    let inner = widgets::inside(rect);
+    let inner = widgets::inside_border(rect);
     let available = usize::from(inner.width);
-    let (head, says_state) = head(&card, available);
-    put(buf, rect, inner.x, rect.y, &head, card.badge.style);
+    let (head, says_state) = title_and_whether_state_shown(&card, available);
+    draw_text_at(buf, rect, inner.x, rect.y, &head, card.badge.style);
     let shares_border = boxes.iter().any(|other| other.x == rect.x && other.y + 1 == rect.bottom());
     let mut lines = Vec::new();
-    match remark(tree, at, available.saturating_sub(2), theme) {
+    match border_remark(tree, branch_index, available.saturating_sub(2), theme) {
         Some((text, style)) if shares_border => {
             // In a box of one line, a short remark leaves space for the position.
             let position = span!(card.value; "{} ", card.lsn);
             let fits = inner.height == 1 && position.width() + prose::width(&text) <= available;
             lines.push(fits.then_some(position).into_iter().chain([Span::styled(text, style)]).collect());
         }
-        Some((text, style)) => put(buf, rect, inner.x, rect.bottom() - 1, &format!(" {text} "), style),
+        Some((text, style)) => draw_text_at(buf, rect, inner.x, rect.bottom() - 1, &format!(" {text} "), style),
         None => {}
     }
     if !says_state {
@@ -138,28 +147,28 @@ pub(super) fn draw_box(buf: &mut Buffer, tree: &NodeTree, boxes: &[Rect], at: us
 }
 
 /// The name with the state; false where the state doesn't fit and the glyph alone doesn't show it.
-fn head(card: &NodeCard, available: usize) -> (String, bool) {
+fn title_and_whether_state_shown(card: &NodeCard, max_width: usize) -> (String, bool) {
     let node_badge::NodeBadge { glyph, word, .. } = card.badge;
     let name = card.name.split(" (").next().unwrap_or_default();
     let with_state = [&card.name, name].map(|name| format!("{glyph} {name} {word}"));
-    match prose::first_fitting(with_state, available) {
+    match prose::first_fitting(with_state, max_width) {
         Some(text) => (text, true),
         None => {
-            (prose::clip(&format!("{glyph} {name}"), available), matches!(word, "primary" | "standby" | "last known"))
+            (prose::clip(&format!("{glyph} {name}"), max_width), matches!(word, "primary" | "standby" | "last known"))
         }
     }
 }
 
 /// The position first, then what the node does, then its timeline, as far as there are lines.
-fn card_lines(card: &NodeCard, available: usize, height: usize, theme: &Theme) -> Vec<Line<'static>> {
+fn card_lines(card: &NodeCard, max_width: usize, height: usize, theme: &Theme) -> Vec<Line<'static>> {
     let full = format!("{} {}{}", card.lsn, card.timeline, card.began_by);
     let short = format!("{} {}", card.lsn, card.timeline);
-    let together = prose::first_fitting([full, short], available);
+    let together = prose::first_fitting([full, short], max_width);
     let timeline = together.is_none().then(|| card.timeline.clone());
-    let position = together.unwrap_or_else(|| prose::clip(&card.lsn, available));
+    let position = together.unwrap_or_else(|| prose::clip(&card.lsn, max_width));
     let Some(left) = height.checked_sub(1) else { return Vec::new() };
     let note =
-        note(&card.note, available, left).into_iter().map(|text| Line::styled(text, card.warning.unwrap_or_default()));
+        note(&card.note, max_width, left).into_iter().map(|text| Line::styled(text, card.warning.unwrap_or_default()));
     let mut lines = vec![Line::styled(position, card.value)];
     lines.extend(timeline.filter(|_| note.len() < left).map(|text| Line::styled(text, theme.dim)));
     lines.extend(note);
@@ -168,43 +177,50 @@ fn card_lines(card: &NodeCard, available: usize, height: usize, theme: &Theme) -
 }
 
 /// The note in so many lines; where it doesn't fit, its first part, which matters most. A clipped number would read as another one.
-fn note(note: &str, available: usize, lines: usize) -> Vec<String> {
-    let wrapped = |parts: &[&str]| parts.iter().flat_map(|part| prose::wrap_plain(part, available)).collect::<Vec<_>>();
+fn note(note: &str, max_width: usize, max_lines: usize) -> Vec<String> {
+    let wrapped = |parts: &[&str]| parts.iter().flat_map(|part| prose::wrap_plain(part, max_width)).collect::<Vec<_>>();
     let parts: Vec<&str> = note.split(", ").collect();
     let short = note.replace(" writes/s", "/s");
     // "can't follow: forked"
     let first = parts[0].split([':', '·']).next().unwrap_or_default().trim_end();
     let forms = [wrapped(&parts), wrapped(&parts[..1]), wrapped(&[&short]), wrapped(&[first])];
-    forms.into_iter().find(|all| all.len() <= lines).unwrap_or_default()
+    forms.into_iter().find(|all| all.len() <= max_lines).unwrap_or_default()
 }
 
 /// From the primary to each standby: a line that they share, then one of their own.
-fn links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], parent: usize, theme: &Theme) {
+fn draw_standby_links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], parent: usize, theme: &Theme) {
     let middle = |at: usize| boxes[at].y + boxes[at].height / 2;
     let (start, bus) = (middle(parent), boxes[parent].right() + 1);
-    let ends: Vec<u16> = tree.children(parent).map(middle).collect();
+    let ends: Vec<u16> = tree.child_indices(parent).map(middle).collect();
     let Some((top, bottom)) = ends.iter().min().zip(ends.iter().max()) else { return };
     let (top, bottom) = (start.min(*top), start.max(*bottom));
-    put(buf, area, bus - 1, start, "━", theme.dim);
+    draw_text_at(buf, area, bus - 1, start, "━", theme.dim);
     for y in top..=bottom {
-        put(buf, area, bus, y, graph::joint((y > top, y < bottom), (y == start, ends.contains(&y))), theme.dim);
+        draw_text_at(
+            buf,
+            area,
+            bus,
+            y,
+            graph::junction_glyph((y > top, y < bottom), (y == start, ends.contains(&y))),
+            theme.dim,
+        );
     }
-    for (child, end) in tree.children(parent).zip(ends) {
-        let (subscription, side) = (tree.subscription(child), boxes[child].x);
+    for (child, end) in tree.child_indices(parent).zip(ends) {
+        let (subscription, side) = (tree.upstream_stream_state(child), boxes[child].x);
         for x in bus + 1..side {
-            put(buf, area, x, end, stem(subscription, x + 1 == side), subscription.style(theme));
+            draw_text_at(buf, area, x, end, link_glyph(subscription, x + 1 == side), subscription.style(theme));
         }
         if subscription == StreamState::Live(true) {
             let mut path = vec![(bus - 1, start)];
-            path.extend(graph::from_to(start, end).map(|y| (bus, y)));
+            path.extend(graph::coordinates_between(start, end).map(|y| (bus, y)));
             path.extend((bus + 1..side - 1).map(|x| (x, end)));
-            graph::pulse(buf, area, &path, tree.model.shared.now, theme);
+            graph::draw_moving_dots(buf, area, &path, tree.model.shared.now, theme);
         }
     }
 }
 
-fn stem(subscription: StreamState, last: bool) -> &'static str {
-    match (subscription, last) {
+fn link_glyph(stream_state: StreamState, is_arrowhead: bool) -> &'static str {
+    match (stream_state, is_arrowhead) {
         (StreamState::Live(_), true) => "▶",
         (StreamState::Live(_) | StreamState::Cut, false) => "━",
         (StreamState::Silent, true) => "▷",

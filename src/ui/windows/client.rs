@@ -11,8 +11,8 @@ use crate::model::work::client_log::Exchange;
 use crate::model::work::ledger::Ack;
 use crate::ui::theme::Theme;
 use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, window};
-use crate::ui::windows::cursor::scroll_up;
+use crate::ui::widgets::{self, draw_window_frame};
+use crate::ui::windows::cursor::try_scroll_from_bottom;
 use crate::ui::{metrics, prose};
 
 #[derive(Debug, Default)]
@@ -31,32 +31,33 @@ impl Window for ClientWindow {
         let log = &model.writer.log;
         let title = log.client().map_or("A client".to_owned(), |client| format!("Client {client}"));
         let size = (86, buf.area.height.saturating_sub(4));
-        let inner = window(buf, size, &title, "↑↓ scroll   Esc closes", theme);
+        let inner = draw_window_frame(buf, size, &title, "↑↓ scroll   Esc closes", theme);
         let count = log.exchanges().len();
         if count == 0 {
-            return widgets::placeholder(buf, inner, "It has sent nothing yet.", theme);
+            return widgets::draw_placeholder(buf, inner, "It has sent nothing yet.", theme);
         }
         let last = count - self.up.min(count - 1);
-        let lines = log.exchanges().take(last).flat_map(|exchange| entry(exchange, usize::from(inner.width), theme));
-        widgets::page(buf, inner, lines.collect(), usize::MAX);
+        let lines =
+            log.exchanges().take(last).flat_map(|exchange| exchange_lines(exchange, usize::from(inner.width), theme));
+        widgets::draw_scrolled_text(buf, inner, lines.collect(), usize::MAX);
     }
 
     fn key(&mut self, key: Key, _: Model, _: &mut View) -> WindowOutcome {
         match key {
             Key::Home => self.up = 1_000,
-            _ if scroll_up(&mut self.up, key) => {}
+            _ if try_scroll_from_bottom(&mut self.up, key) => {}
             _ => return WindowOutcome::Close(None),
         }
         WindowOutcome::Stay(None)
     }
 }
 
-fn entry(exchange: &Exchange, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+fn exchange_lines(exchange: &Exchange, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let (first, last) = (exchange.writes.first, exchange.writes.last);
     let which = if first == last {
-        format!("write {}", metrics::count(first))
+        format!("write {}", metrics::format_count(first))
     } else {
-        format!("writes {} to {}", metrics::count(first), metrics::count(last))
+        format!("writes {} to {}", metrics::format_count(first), metrics::format_count(last))
     };
     let (text, style) = match exchange.answer {
         None => ("INSERT sent", Style::new()),
@@ -67,6 +68,7 @@ fn entry(exchange: &Exchange, width: usize, theme: &Theme) -> Vec<Line<'static>>
         Some(Ack::Failed) => ("✖ ERROR: the server refused it", theme.bad),
         Some(Ack::Unknown) => ("? no answer: the connection ended", theme.warn),
     };
-    let spans = [span!(theme.dim; "{}  {which:<20}  ", metrics::timestamp(exchange.at)), Span::styled(text, style)];
+    let spans =
+        [span!(theme.dim; "{}  {which:<20}  ", metrics::format_timestamp(exchange.at)), Span::styled(text, style)];
     prose::wrap_spans(&spans, width, 31)
 }

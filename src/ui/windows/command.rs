@@ -4,14 +4,14 @@ use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::text::Span;
 
-use crate::keys::{Intent, Key, eject_argument, share_argument};
+use crate::keys::{Intent, Key, parse_eject_directory, parse_share_argument};
 use crate::model::Model;
-use crate::model::commands::admit::admit;
+use crate::model::commands::admit::check_admission;
 use crate::model::commands::{Command, ParseCommandError};
 use crate::ui::prose;
 use crate::ui::theme::Theme;
 use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, Cell, window};
+use crate::ui::widgets::{self, Cell, draw_window_frame};
 use crate::ui::windows::input_line::InputLine;
 use completions::completions;
 
@@ -26,16 +26,16 @@ pub struct CommandWindow {
 }
 
 impl CommandWindow {
-    pub fn with(text: impl Into<String>) -> Self {
-        Self { input: InputLine::with(text), selected: None }
+    pub fn with_text(text: impl Into<String>) -> Self {
+        Self { input: InputLine::with_text(text), selected: None }
     }
 
     /// Runs the command. One that can't run now stays, with the reason.
-    fn enter(&self, model: Model, view: &mut View) -> WindowOutcome {
-        if let Some(directory) = eject_argument(&self.input.text) {
+    fn submit_command(&self, model: Model, view: &mut View) -> WindowOutcome {
+        if let Some(directory) = parse_eject_directory(&self.input.text) {
             return WindowOutcome::Close(Some(Intent::Eject(directory.to_owned())));
         }
-        if let Some(address) = share_argument(&self.input.text) {
+        if let Some(address) = parse_share_argument(&self.input.text) {
             return WindowOutcome::Close(Some(Intent::Share(address.to_owned())));
         }
         match self.input.text.parse::<Command>() {
@@ -55,12 +55,16 @@ impl Window for CommandWindow {
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let foot = "Tab completes   ↑↓ select   Enter runs   Esc closes";
-        let inner = window(buf, (88, 18), "Command", foot, theme);
+        let inner = draw_window_frame(buf, (88, 18), "Command", foot, theme);
         self.input.draw(buf, inner, ": ", theme);
         let list = completions(model, &self.input.text);
-        let feedback = validate(&self.input.text, !list.is_empty(), model, theme);
-        let rest = widgets::lines(buf, widgets::below(inner, 1), prose::wrap_spans(&[feedback], inner.width.into(), 2));
-        let area = widgets::below(rest, 1);
+        let feedback = validation_message(&self.input.text, !list.is_empty(), model, theme);
+        let rest = widgets::lines(
+            buf,
+            widgets::skip_top_rows(inner, 1),
+            prose::wrap_spans(&[feedback], inner.width.into(), 2),
+        );
+        let area = widgets::skip_top_rows(rest, 1);
         let first = self.selected.map_or(0, |p| (p + 1).saturating_sub(area.height.into()));
         let widest = list.iter().map(|c| prose::width(&c.text)).max().unwrap_or(0).clamp(10, 34) as u16;
         for ((i, c), row) in list.iter().enumerate().skip(first).zip(area.rows()) {
@@ -68,7 +72,7 @@ impl Window for CommandWindow {
                 Cell::new(widest, &c.text, theme.strong),
                 Cell::new(area.width.saturating_sub(widest + 3), &c.help, theme.dim),
             ];
-            widgets::choice(buf, row, self.selected == Some(i), &cells, theme);
+            widgets::draw_list_row(buf, row, self.selected == Some(i), &cells, theme);
         }
     }
 
@@ -81,12 +85,12 @@ impl Window for CommandWindow {
             Key::Up => self.selected = self.selected.and_then(|p| p.checked_sub(1)),
             Key::Tab => {
                 if let Some(c) = list.get(self.selected.unwrap_or(0)) {
-                    *self = Self::with(&c.text);
+                    *self = Self::with_text(&c.text);
                 }
             }
             Key::Enter => {
-                *self = Self::with(self.selected.map_or(&self.input.text, |p| &list[p].text));
-                return self.enter(model, view);
+                *self = Self::with_text(self.selected.map_or(&self.input.text, |p| &list[p].text));
+                return self.submit_command(model, view);
             }
             Key::Backspace if self.input.text.is_empty() => return WindowOutcome::Close(None),
             _ if self.input.key(key) => self.selected = None,
@@ -95,17 +99,17 @@ impl Window for CommandWindow {
         WindowOutcome::Stay(None)
     }
 
-    fn input(&mut self) -> Option<&mut InputLine> {
+    fn input_line(&mut self) -> Option<&mut InputLine> {
         Some(&mut self.input)
     }
 }
 
-fn validate(text: &str, more: bool, model: Model, theme: &Theme) -> Span<'static> {
+fn validation_message(text: &str, has_completions: bool, model: Model, theme: &Theme) -> Span<'static> {
     match text.parse::<Command>() {
         _ if text.trim().is_empty() => span!("{}", ParseCommandError::Empty),
-        Err(ParseCommandError::Verb { .. }) if more => Span::raw("Tab completes"),
+        Err(ParseCommandError::Verb { .. }) if has_completions => Span::raw("Tab completes"),
         Err(why) => span!("{why}"),
-        Ok(command) => match admit(model, &command) {
+        Ok(command) => match check_admission(model, &command) {
             Ok(()) => Span::styled("✔ Enter runs it", theme.good),
             Err(why) => span!(theme.warn; "▲ not now: {why}"),
         },

@@ -6,10 +6,10 @@ use ratatui::layout::Rect;
 use crate::keys::Key;
 use crate::model::Model;
 use crate::model::commands::Command;
-use crate::model::commands::admit::admit;
+use crate::model::commands::admit::check_admission;
 use crate::ui::view::{View, WindowOutcome};
 use crate::ui::widgets::{self, Cell};
-use crate::ui::windows::cursor::{choose, wrapped_index};
+use crate::ui::windows::cursor::{move_list_cursor, wrapped_index};
 
 /// A command, and what it does in a few words.
 pub(super) type CommandChoice = (Command, &'static str);
@@ -25,37 +25,38 @@ pub struct CommandList {
 
 impl CommandList {
     /// Moves the cursor; Enter runs the command there and closes the window.
-    pub(super) fn key(
+    pub(super) fn handle_key(
         &mut self,
         key: Key,
-        all: &[CommandChoice],
-        partners: usize,
+        choices: &[CommandChoice],
+        partner_count: usize,
         model: Model,
         view: &mut View,
     ) -> WindowOutcome {
         match key {
-            Key::Tab => self.with = wrapped_index(self.with, 1, partners),
-            Key::BackTab => self.with = wrapped_index(self.with, -1, partners),
+            Key::Tab => self.with = wrapped_index(self.with, 1, partner_count),
+            Key::BackTab => self.with = wrapped_index(self.with, -1, partner_count),
             Key::Enter => {
-                let chosen = all.get(self.line);
+                let chosen = choices.get(self.line);
                 return WindowOutcome::Close(chosen.and_then(|(command, _)| view.run(model, command.clone())));
             }
-            _ => choose(&mut self.line, key, all.len()),
+            _ => move_list_cursor(&mut self.line, key, choices.len()),
         }
         WindowOutcome::Stay(None)
     }
 
     /// Draws the list. The command under the cursor has arrows where its amount can be changed.
-    pub(super) fn draw(self, buf: &mut Buffer, area: Rect, all: &[CommandChoice], model: Model, view: &View) {
+    pub(super) fn draw(self, buf: &mut Buffer, area: Rect, choices: &[CommandChoice], model: Model, view: &View) {
         let theme = &view.theme;
-        for (i, (command, help)) in all.iter().enumerate() {
-            let (here, why) = (self.line == i, admit(model, command).err());
-            let measured = here && command.link_fault().is_some_and(|(fault_kind, _)| !fault_kind.amount().is_empty());
+        for (i, (command, help)) in choices.iter().enumerate() {
+            let (here, why) = (self.line == i, check_admission(model, command).err());
+            let measured =
+                here && command.link_fault().is_some_and(|(fault_kind, _)| !fault_kind.format_amount().is_empty());
             let text = if measured { format!("◀ {command} ▶") } else { format!("  {command}") };
             let style = if why.is_some() { theme.dim } else { theme.key };
             let (note, style_of_note) = why.as_deref().map_or((*help, theme.dim), |why| (why, theme.warn));
             let cells = [Cell::new(31, &text, style), Cell::new(area.width.saturating_sub(36), note, style_of_note)];
-            widgets::choice(buf, widgets::below(area, i as u16), here, &cells, theme);
+            widgets::draw_list_row(buf, widgets::skip_top_rows(area, i as u16), here, &cells, theme);
         }
     }
 }

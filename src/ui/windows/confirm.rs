@@ -6,11 +6,11 @@ use ratatui::text::Line;
 
 use crate::keys::{Intent, Key, QuitMode};
 use crate::model::commands::Command;
-use crate::model::commands::admit::{admit, consequence};
+use crate::model::commands::admit::{check_admission, confirmation_warning};
 use crate::model::{LabStage, Model};
 use crate::ui::prose;
 use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, badge, window};
+use crate::ui::widgets::{self, badge, draw_window_frame};
 use crate::ui::windows::cursor::wrapped_index;
 
 /// Bytes of WAL. A dying primary may send one standby a heartbeat (200) or a commit more: the journal says so, but no question is asked.
@@ -40,7 +40,7 @@ impl ConfirmWindow {
     }
 
     /// The letter and the words of each answer.
-    fn choices(&self, model: Model) -> Vec<(char, &'static str)> {
+    fn answer_keys_and_labels(&self, model: Model) -> Vec<(char, &'static str)> {
         match self.question {
             Confirmation::Run(_) | Confirmation::Next(_) => vec![('y', "yes, do it"), ('n', "no")],
             Confirmation::Quit if model.shared.stage == LabStage::Live => vec![
@@ -75,25 +75,25 @@ impl Window for ConfirmWindow {
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let (title, text) = match &self.question {
-            Confirmation::Run(command) => (format!("{command}?"), consequence(model, command)),
+            Confirmation::Run(command) => (format!("{command}?"), confirmation_warning(model, command)),
             Confirmation::Next(next) => (format!("Lesson {next} now?"), "This lesson isn't over. Its lab is removed.".to_owned()),
             Confirmation::Quit if model.shared.stage != LabStage::Live => ("Quit?".to_owned(), "The lab is not up. Everything created so far is removed.".to_owned()),
             Confirmation::Quit => ("Quit?".to_owned(), "What should happen to the servers? Kept servers continue to run without replab. Their links become direct. The last lines say how to connect to them and how to remove them.".to_owned()),
         };
         let foot = "↑↓ select   Enter confirms   Esc cancels";
         let lines = prose::wrap(&text, Style::new(), 60.min(usize::from(buf.area.width).saturating_sub(6)));
-        let choices = self.choices(model);
-        let inner = window(buf, (66, (lines.len() + choices.len()) as u16 + 5), &title, foot, theme);
-        let rest = widgets::lines(buf, widgets::below(inner, 1), lines);
+        let choices = self.answer_keys_and_labels(model);
+        let inner = draw_window_frame(buf, (66, (lines.len() + choices.len()) as u16 + 5), &title, foot, theme);
+        let rest = widgets::lines(buf, widgets::skip_top_rows(inner, 1), lines);
         let badges = choices.iter().enumerate().map(|(i, (letter, words))| {
             let (mark, style) = if i == self.choice { ("▸", theme.badge_warn) } else { (" ", theme.badge) };
             Line::from(badge(&format!("{mark}{letter}  {words}"), style))
         });
-        widgets::lines(buf, widgets::below(rest, 1), badges);
+        widgets::lines(buf, widgets::skip_top_rows(rest, 1), badges);
     }
 
     fn key(&mut self, key: Key, model: Model, _: &mut View) -> WindowOutcome {
-        let choices = self.choices(model);
+        let choices = self.answer_keys_and_labels(model);
         match key {
             Key::Left | Key::Up | Key::BackTab => self.choice = wrapped_index(self.choice, -1, choices.len()),
             Key::Right | Key::Down | Key::Tab => self.choice = wrapped_index(self.choice, 1, choices.len()),
@@ -111,14 +111,14 @@ impl Window for ConfirmWindow {
 
 /// Whether to ask first: for what can't be undone, and for the promotion of a standby that is behind another one.
 fn needs_confirmation(model: Model, command: &Command) -> bool {
-    let is_behind = |node| model.ahead_of(node).iter().any(|(_, by)| *by > NEGLIGIBLE_WAL_BYTES);
-    command.facts().needs_confirmation || command.promotes().is_some_and(is_behind)
+    let is_behind = |node| model.nodes_ahead_with_lead_bytes(node).iter().any(|(_, by)| *by > NEGLIGIBLE_WAL_BYTES);
+    command.facts().needs_confirmation || command.promoted_standby().is_some_and(is_behind)
 }
 
 impl View {
     /// Submits a command, asking for confirmation if it needs one; else returns why it can't run now.
     pub(in crate::ui) fn submit(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
-        admit(model, &command)?;
+        check_admission(model, &command)?;
         if !needs_confirmation(model, &command) {
             return Ok(Some(Intent::Command(command)));
         }
@@ -128,6 +128,6 @@ impl View {
 
     /// The same, but tells the user why it can't run.
     pub(in crate::ui) fn run(&mut self, model: Model, command: Command) -> Option<Intent> {
-        self.submit(model, command).unwrap_or_else(|why| self.refuse(&why))
+        self.submit(model, command).unwrap_or_else(|why| self.show_refusal(&why))
     }
 }

@@ -12,7 +12,7 @@ use crate::model::lab::messages::Playback;
 use crate::model::lessons::script::{Script, Step, StepKind};
 use crate::ui::theme::Theme;
 use crate::ui::view::{KeyResult, View, Window, WindowOutcome};
-use crate::ui::widgets::{self, Cell, window};
+use crate::ui::widgets::{self, Cell, draw_window_frame};
 use crate::ui::{metrics, prose};
 
 enum ContentsRow<'a> {
@@ -29,11 +29,11 @@ enum StepState {
 }
 
 impl StepState {
-    fn of(script: &Script, at: usize) -> Self {
-        match script.results.get(at) {
+    fn of(script: &Script, step_index: usize) -> Self {
+        match script.results.get(step_index) {
             Some(result) if result.ok => Self::Done,
             Some(_) => Self::Failed,
-            None if at == script.at => Self::Here,
+            None if step_index == script.at => Self::Here,
             None => Self::Coming,
         }
     }
@@ -62,9 +62,9 @@ impl Window for ContentsWindow {
         let Some(script) = &model.shared.script else { return };
         let foot = "↑↓ select   Enter goes there   Esc closes";
         let size = (100, buf.area.height.saturating_sub(4));
-        let inner = window(buf, size, &format!("Steps of \"{}\"", script.title), foot, theme);
-        widgets::line(buf, inner, summary(script, usize::from(inner.width), theme));
-        let body = widgets::below(inner, 2);
+        let inner = draw_window_frame(buf, size, &format!("Steps of \"{}\"", script.title), foot, theme);
+        widgets::line(buf, inner, progress_summary(script, usize::from(inner.width), theme));
+        let body = widgets::skip_top_rows(inner, 2);
         let rows = rows(script);
         let cursor = self.selected.unwrap_or(script.current_index()).min(script.steps.len().saturating_sub(1));
         // The present step itself may be hidden.
@@ -77,7 +77,7 @@ impl Window for ContentsWindow {
                     widgets::line(
                         buf,
                         area,
-                        prose::clipped(&format!("{number}  {name}"), theme.title, area.width.into()),
+                        prose::clipped_line(&format!("{number}  {name}"), theme.title, area.width.into()),
                     );
                 }
                 ContentsRow::Step(at, step) => draw_step(buf, area, (*at, step), *at == cursor, script, theme),
@@ -88,7 +88,7 @@ impl Window for ContentsWindow {
     fn key(&mut self, key: Key, model: Model, _: &mut View) -> WindowOutcome {
         let Some(script) = &model.shared.script else { return WindowOutcome::Close(None) };
         // The steps by which the lab itself reaches a goal aren't listed.
-        let listed: Vec<usize> = script.listed().map(|(at, _)| at).collect();
+        let listed: Vec<usize> = script.steps_visible_to_learner().map(|(at, _)| at).collect();
         let now = listed.partition_point(|at| *at < self.selected.unwrap_or(script.current_index()));
         let to = match key {
             Key::Up => now.saturating_sub(1),
@@ -98,7 +98,9 @@ impl Window for ContentsWindow {
             Key::Home => 0,
             Key::End => listed.len(),
             Key::Enter => {
-                return WindowOutcome::Close(self.selected.and_then(|to| to_step(script, to)).map(Intent::Play));
+                return WindowOutcome::Close(
+                    self.selected.and_then(|to| playback_to_step(script, to)).map(Intent::Play),
+                );
             }
             Key::Char('C' | 'q') => return WindowOutcome::Close(None),
             _ => return WindowOutcome::Stay(None),
@@ -108,26 +110,26 @@ impl Window for ContentsWindow {
     }
 }
 
-fn to_step(script: &Script, to: usize) -> Option<Playback> {
-    match to {
-        _ if to == script.at => None,
+fn playback_to_step(script: &Script, step_index: usize) -> Option<Playback> {
+    match step_index {
+        _ if step_index == script.at => None,
         0 => Some(Playback::Restart),
-        _ => Some(Playback::Step(to)),
+        _ => Some(Playback::Step(step_index)),
     }
 }
 
-fn summary(script: &Script, width: usize, theme: &Theme) -> Line<'static> {
+fn progress_summary(script: &Script, width: usize, theme: &Theme) -> Line<'static> {
     let failed = script.results.iter().filter(|r| !r.ok).count();
     let done = script.results.len() - failed;
     let mut spans = vec![Span::raw(format!("{done} of {} done", script.steps.len()))];
     if failed > 0 {
         spans.push(span!(theme.bad; ", {failed} failed"));
     }
-    if let (right, answered @ 1..) = script.score() {
+    if let (right, answered @ 1..) = script.correct_and_total_answers() {
         spans.push(Span::raw(format!(", {right} of {} right", metrics::plural(answered, "answer"))));
     }
     if script.autoplay_since.is_some() && width >= 60 {
-        spans.push(span!(theme.key; "   ▶ autoplay ×{}", script.pace()));
+        spans.push(span!(theme.key; "   ▶ autoplay ×{}", script.reading_speed_factor()));
     }
     Line::from(spans)
 }
@@ -135,7 +137,7 @@ fn summary(script: &Script, width: usize, theme: &Theme) -> Line<'static> {
 fn rows(script: &Script) -> Vec<ContentsRow<'_>> {
     let mut rows = Vec::with_capacity(script.steps.len() + 8);
     let mut chapters = (1..).zip(script.chapters()).peekable();
-    for (at, step) in script.listed() {
+    for (at, step) in script.steps_visible_to_learner() {
         // The first step of a chapter may be hidden.
         while let Some((number, (_, name))) = chapters.next_if(|(_, (begins, _))| *begins <= at) {
             rows.push(ContentsRow::Chapter(number, name));
@@ -147,7 +149,7 @@ fn rows(script: &Script) -> Vec<ContentsRow<'_>> {
 
 fn draw_step(buf: &mut Buffer, area: Rect, (at, step): (usize, &Step), selected: bool, script: &Script, theme: &Theme) {
     let state = StepState::of(script, at);
-    let (word, text) = kind_and_text(script, at, step, state);
+    let (word, text) = step_kind_and_text(script, at, step, state);
     let (glyph, style, plain) = match state {
         StepState::Done => ("✔", theme.good, Style::new()),
         StepState::Failed => ("✖", theme.bad, theme.bad),
@@ -156,32 +158,32 @@ fn draw_step(buf: &mut Buffer, area: Rect, (at, step): (usize, &Step), selected:
     };
     let cells = [
         Cell::new(1, glyph, style),
-        Cell::right(4, (at + 1).to_string(), theme.dim),
+        Cell::right_aligned(4, (at + 1).to_string(), theme.dim),
         Cell::new(7, word, theme.dim),
         Cell::new(area.width.saturating_sub(17), &text, plain),
     ];
-    widgets::choice(buf, area, selected, &cells, theme);
+    widgets::draw_list_row(buf, area, selected, &cells, theme);
 }
 
 /// What a step is, and as much of its text as may be known by now.
-fn kind_and_text(script: &Script, at: usize, step: &Step, state: StepState) -> (&'static str, String) {
+fn step_kind_and_text(script: &Script, step_index: usize, step: &Step, state: StepState) -> (&'static str, String) {
     let is_open = matches!(state, StepState::Coming | StepState::Here);
-    let detail = script.results.get(at).map_or("", |r| r.detail.as_str());
+    let detail = script.results.get(step_index).map_or("", |r| r.detail.as_str());
     let text = match &step.kind {
         StepKind::Reveal(of) if is_open => format!("to step {}", of + 1),
         StepKind::Reveal(_) => detail.to_owned(),
         StepKind::Goal { .. } if is_open => "for you to reach".to_owned(),
         StepKind::Sql(query) if state == StepState::Coming => query.sql.to_string(),
-        StepKind::Pause(ms) => metrics::setting(*ms),
+        StepKind::Pause(ms) => metrics::format_duration_setting(*ms),
         _ if state == StepState::Failed && !detail.starts_with(&step.name) => format!("{}: {detail}", step.name),
         _ if state == StepState::Failed => detail.to_owned(),
         _ => step.headline(),
     };
-    let word = match step.word() {
+    let word = match step.kind_name() {
         "expect" => "check",
         "look" => "observe",
         "reveal" => "answer",
         other => other,
     };
-    (word, prose::in_one_line(&text))
+    (word, prose::collapse_whitespace(&text))
 }

@@ -6,14 +6,14 @@ use ratatui::text::{Line, Span};
 
 use crate::keys::{Intent, Key};
 use crate::model::commands::NodeCommand;
-use crate::model::commands::admit::admit;
+use crate::model::commands::admit::check_admission;
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::{Model, NodeName};
 use crate::ui::prose;
 use crate::ui::theme::Theme;
 use crate::ui::view::{KeyResult, View, Window, WindowOutcome};
-use crate::ui::widgets::{self, window};
-use crate::ui::windows::cursor::{next_node, scroll};
+use crate::ui::widgets::{self, draw_window_frame};
+use crate::ui::windows::cursor::{node_at_offset, scroll_from_top};
 
 #[derive(Debug)]
 pub struct FilesWindow {
@@ -28,23 +28,23 @@ impl FilesWindow {
         if view.past.is_some() {
             return Err("only a running server can be asked for its files".to_owned());
         }
-        let node = view.needs_node(model)?.name.clone();
+        let node = view.require_selected_node(model)?.name.clone();
         let command = NodeCommand::Files(node.clone()).into();
-        admit(model, &command)?;
+        check_admission(model, &command)?;
         view.windows.push(Box::new(Self { node, scroll: 0 }));
         Ok(Some(Intent::Command(command)))
     }
 
     /// The lines as the files have them.
-    fn text(&self, model: Model) -> String {
+    fn files_as_text(&self, model: Model) -> String {
         let files = model.node(&self.node).and_then(|node| node.files.as_ref());
         let rows = files.iter().flat_map(|(_, files)| &files.rows);
         rows.map(|row| row.get(2).cloned().flatten().unwrap_or_default() + "\n").collect()
     }
 
     /// Goes to another node, which is asked for its files then.
-    fn show_next(&mut self, by: isize, model: Model, view: &mut View) -> Option<Intent> {
-        *self = Self { node: next_node(model, &self.node, by), scroll: 0 };
+    fn switch_node(&mut self, offset: isize, model: Model, view: &mut View) -> Option<Intent> {
+        *self = Self { node: node_at_offset(model, &self.node, offset), scroll: 0 };
         view.run(model, NodeCommand::Files(self.node.clone()).into())
     }
 }
@@ -58,29 +58,39 @@ impl Window for FilesWindow {
         let (node, theme) = (&self.node, &view.theme);
         let foot = "↑↓ scroll   ←→ other nodes   y copies   Esc closes";
         let title = format!("Files of {node}: what differs from the defaults");
-        let inner = window(buf, (100, buf.area.height.saturating_sub(4)), &title, foot, theme);
+        let inner = draw_window_frame(buf, (100, buf.area.height.saturating_sub(4)), &title, foot, theme);
         let Some((at, files)) = model.node(node).and_then(|node| node.files.as_ref()) else {
-            return widgets::placeholder(buf, inner, &format!("{node} was not asked yet, or doesn't answer."), theme);
+            return widgets::draw_placeholder(
+                buf,
+                inner,
+                &format!("{node} was not asked yet, or doesn't answer."),
+                theme,
+            );
         };
-        widgets::line(buf, inner, Line::styled(format!("as they were at {}", at.clock()), theme.dim));
-        widgets::page(buf, widgets::below(inner, 2), lines(files, usize::from(inner.width), theme), self.scroll);
+        widgets::line(buf, inner, Line::styled(format!("as they were at {}", at.format_elapsed()), theme.dim));
+        widgets::draw_scrolled_text(
+            buf,
+            widgets::skip_top_rows(inner, 2),
+            config_file_lines(files, usize::from(inner.width), theme),
+            self.scroll,
+        );
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
         WindowOutcome::Stay(match key {
             Key::Enter | Key::Char('q' | 'e') => return WindowOutcome::Close(None),
-            Key::Left => self.show_next(-1, model, view),
-            Key::Right | Key::Tab => self.show_next(1, model, view),
-            Key::Char('y') => Some(view.copy(self.text(model), "")),
+            Key::Left => self.switch_node(-1, model, view),
+            Key::Right | Key::Tab => self.switch_node(1, model, view),
+            Key::Char('y') => Some(view.copy_to_clipboard(self.files_as_text(model), "")),
             _ => {
-                scroll(&mut self.scroll, key);
+                scroll_from_top(&mut self.scroll, key);
                 None
             }
         })
     }
 }
 
-fn lines(files: &SqlResult, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+fn config_file_lines(files: &SqlResult, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let (mut lines, mut file) = (Vec::new(), "");
     for row in &files.rows {
         let cell = |n: usize| row.get(n).and_then(Option::as_deref).unwrap_or_default();

@@ -7,8 +7,8 @@ use crate::model::commands::MemberCommand;
 use crate::model::{Model, Node, NodeName};
 use crate::ui::node_badge;
 use crate::ui::view::{KeyResult, View, Window, WindowOutcome};
-use crate::ui::widgets::{self, Cell, window};
-use crate::ui::windows::cursor::choose;
+use crate::ui::widgets::{self, Cell, draw_window_frame};
+use crate::ui::windows::cursor::move_list_cursor;
 
 #[derive(Debug)]
 pub struct FollowWindow {
@@ -19,7 +19,7 @@ pub struct FollowWindow {
 
 impl FollowWindow {
     pub(in crate::ui) fn open(model: Model, view: &View) -> KeyResult<Box<dyn Window>> {
-        let node = view.needs_node(model)?;
+        let node = view.require_selected_node(model)?;
         if node.is_primary() {
             return Err(format!("{} is a primary; select a standby", node.name));
         }
@@ -30,9 +30,9 @@ impl FollowWindow {
     }
 
     /// The nodes that the standby could follow, those that answer first.
-    fn upstreams<'a>(&self, model: Model<'a>) -> Vec<&'a Node> {
+    fn candidate_upstreams<'a>(&self, model: Model<'a>) -> Vec<&'a Node> {
         let mut others: Vec<_> = model.group.nodes.iter().filter(|n| n.name != self.standby).collect();
-        others.sort_by_key(|n| !n.answers());
+        others.sort_by_key(|n| !n.is_responding());
         others
     }
 }
@@ -44,26 +44,27 @@ impl Window for FollowWindow {
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
-        let nodes = self.upstreams(model);
+        let nodes = self.candidate_upstreams(model);
         let title = format!("{} follows", self.standby);
-        let inner = window(buf, (44, nodes.len() as u16 + 4), &title, "↑↓ select   Enter applies   Esc", theme);
+        let inner =
+            draw_window_frame(buf, (44, nodes.len() as u16 + 4), &title, "↑↓ select   Enter applies   Esc", theme);
         let upstream = model.node(&self.standby).and_then(|standby| standby.upstream.as_ref());
         for ((i, node), row) in nodes.into_iter().enumerate().zip(inner.rows().skip(1)) {
-            let face = node_badge::of(model, node, theme);
+            let face = node_badge::badge_for_node(model, node, theme);
             let cells = [
                 Cell::new(1, if i == self.choice { "▸" } else { " " }, theme.key),
                 Cell::new(16, format!("{} {}", face.glyph, node.name), face.style),
                 Cell::new(12, face.word, theme.dim),
                 Cell::new(4, if upstream == Some(&node.name) { "now" } else { "" }, theme.dim),
             ];
-            widgets::row(buf, row, &cells);
+            widgets::draw_row(buf, row, &cells);
         }
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
-        let nodes = self.upstreams(model);
+        let nodes = self.candidate_upstreams(model);
         if key != Key::Enter {
-            choose(&mut self.choice, key, nodes.len());
+            move_list_cursor(&mut self.choice, key, nodes.len());
             return WindowOutcome::Stay(None);
         }
         let follow =

@@ -12,8 +12,8 @@ use crate::ui::glossary::{self, Term};
 use crate::ui::past::{PAST, usable_keys};
 use crate::ui::theme::Theme;
 use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, window};
-use crate::ui::windows::cursor::scroll;
+use crate::ui::widgets::{self, draw_window_frame};
+use crate::ui::windows::cursor::scroll_from_top;
 use crate::ui::windows::input_line::InputLine;
 use crate::ui::{markdown, prose};
 
@@ -61,18 +61,22 @@ impl HelpWindow {
             // On the start screen there is no lab yet in which a key could act.
             let why_not =
                 |row: &KeyBinding| if model.nodes.is_empty() { None } else { row.unavailable_reason(model, view) };
-            return self.rows.iter().map(|row| entry(row, row.listed(Key::to_string), why_not(row))).collect();
+            return self
+                .rows
+                .iter()
+                .map(|row| help_entry_for(row, row.format_keys(Key::to_string), why_not(row)))
+                .collect();
         };
         let moves = PAST.iter().map(|row| HelpEntry {
             group: "Time travel",
-            keys: names(row.keys),
+            keys: join_key_names(row.keys),
             label: row.label,
             help: row.help,
             why: None,
         });
         let others =
             self.rows.iter().map(|row| (row, usable_keys(row, past.live))).filter(|(_, keys)| !keys.is_empty());
-        moves.chain(others.map(|(row, keys)| entry(row, names(&keys), None))).collect()
+        moves.chain(others.map(|(row, keys)| help_entry_for(row, join_key_names(&keys), None))).collect()
     }
 }
 
@@ -93,23 +97,27 @@ impl Window for HelpWindow {
         };
         let size = (104, buf.area.height.saturating_sub(2));
         let foot = format!("Tab {other}   type to search   ↑↓ scroll   Esc closes");
-        let inner = window(buf, size, title, &foot, theme);
+        let inner = draw_window_frame(buf, size, title, &foot, theme);
         filter.draw(buf, inner, "search: ", theme);
         let (query, width) = (filter.text.to_lowercase(), usize::from(inner.width));
         let mut lines = Vec::new();
         if searching || !words {
             let entries = self.entries(model, view).into_iter().filter(|entry| entry.matches(&query));
-            add_groups(&mut lines, entries.map(|entry| (entry.group, entry.lines(width, theme))), theme);
+            append_with_group_headings(
+                &mut lines,
+                entries.map(|entry| (entry.group, entry.lines(width, theme))),
+                theme,
+            );
         }
         if searching || words {
             let item = |term: &Term| markdown::render(&format!("- **{}**: {}", term.word, term.meaning), width, theme);
             let terms = glossary::terms().filter(|term| term.matches(&query));
-            add_groups(&mut lines, terms.map(|term| (term.group, item(&term))), theme);
+            append_with_group_headings(&mut lines, terms.map(|term| (term.group, item(&term))), theme);
         }
         if lines.is_empty() {
             lines.push(Line::styled("No matching key or term. Try the command prompt: Esc, then :", theme.dim));
         }
-        widgets::page(buf, widgets::below(inner, 2), lines, self.scroll);
+        widgets::draw_scrolled_text(buf, widgets::skip_top_rows(inner, 2), lines, self.scroll);
     }
 
     fn key(&mut self, key: Key, _: Model, _: &mut View) -> WindowOutcome {
@@ -118,26 +126,30 @@ impl Window for HelpWindow {
             Key::Char('?') if self.filter.text.is_empty() => return WindowOutcome::Close(None),
             Key::Tab | Key::BackTab => *self = Self { shows_glossary: !self.shows_glossary, ..Self::new(self.rows) },
             _ if self.filter.key(key) => self.scroll = 0,
-            _ => scroll(&mut self.scroll, key),
+            _ => scroll_from_top(&mut self.scroll, key),
         }
         WindowOutcome::Stay(None)
     }
 
-    fn input(&mut self) -> Option<&mut InputLine> {
+    fn input_line(&mut self) -> Option<&mut InputLine> {
         Some(&mut self.filter)
     }
 }
 
-fn entry(row: &KeyBinding, keys: String, why: Option<String>) -> HelpEntry {
-    HelpEntry { group: row.group.title(), keys, label: row.label, help: row.help, why }
+fn help_entry_for(binding: &KeyBinding, keys: String, why_unavailable: Option<String>) -> HelpEntry {
+    HelpEntry { group: binding.group.title(), keys, label: binding.label, help: binding.help, why: why_unavailable }
 }
 
-fn names(keys: &[Key]) -> String {
+fn join_key_names(keys: &[Key]) -> String {
     keys.iter().map(Key::to_string).collect::<Vec<_>>().join(" ")
 }
 
 /// Adds the lines of items, under a heading wherever their group changes.
-fn add_groups<'a>(lines: &mut Vec<Line<'a>>, items: impl Iterator<Item = (&'a str, Vec<Line<'a>>)>, theme: &Theme) {
+fn append_with_group_headings<'a>(
+    lines: &mut Vec<Line<'a>>,
+    items: impl Iterator<Item = (&'a str, Vec<Line<'a>>)>,
+    theme: &Theme,
+) {
     let mut last = None;
     for (group, item) in items {
         if last.replace(group) != Some(group) {

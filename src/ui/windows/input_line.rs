@@ -20,7 +20,7 @@ pub struct InputLine {
 
 impl InputLine {
     /// With this text, the cursor at its end.
-    pub fn with(text: impl Into<String>) -> Self {
+    pub fn with_text(text: impl Into<String>) -> Self {
         let text = text.into();
         Self { cursor: text.len(), text }
     }
@@ -41,8 +41,8 @@ impl InputLine {
         let on = self.cursor + after.chars().next().map_or(0, char::len_utf8);
         match key {
             Key::Char(c) => self.insert(c.encode_utf8(&mut [0; 4])),
-            Key::Backspace => self.erase(back),
-            Key::Ctrl('w') => self.erase(before.trim_end().rfind(' ').map_or(0, |i| i + 1)),
+            Key::Backspace => self.erase_to_cursor(back),
+            Key::Ctrl('w') => self.erase_to_cursor(before.trim_end().rfind(' ').map_or(0, |i| i + 1)),
             Key::Delete => self.text.replace_range(self.cursor..on, ""),
             Key::Left => self.cursor = back,
             Key::Right => self.cursor = on,
@@ -55,21 +55,21 @@ impl InputLine {
     }
 
     /// Removes what is between this offset and the cursor.
-    fn erase(&mut self, from: usize) {
+    fn erase_to_cursor(&mut self, from: usize) {
         self.text.replace_range(from..self.cursor, "");
         self.cursor = from;
     }
 
     /// Draws the line after a mark that asks for it.
-    pub(super) fn draw(&self, buf: &mut Buffer, area: Rect, mark: &str, theme: &Theme) {
+    pub(super) fn draw(&self, buf: &mut Buffer, area: Rect, prompt: &str, theme: &Theme) {
         let (before, after) = self.text.split_at(self.cursor);
-        let available = usize::from(area.width).saturating_sub(prose::width(mark) + 2);
+        let available = usize::from(area.width).saturating_sub(prose::width(prompt) + 2);
         let mut rest = after.chars();
         let under = span!(Style::new().reversed(); "{}", rest.next().unwrap_or(' '));
         widgets::line(
             buf,
             area,
-            line![Span::styled(mark, theme.key), prose::tail(before, available), under, rest.as_str()],
+            line![Span::styled(prompt, theme.key), prose::fitting_suffix(before, available), under, rest.as_str()],
         );
     }
 }

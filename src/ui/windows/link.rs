@@ -12,7 +12,7 @@ use crate::model::{Model, NodeName};
 use crate::ui::metrics;
 use crate::ui::theme::Theme;
 use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, window};
+use crate::ui::widgets::{self, draw_window_frame};
 use crate::ui::windows::command_list::{CommandChoice, CommandList};
 
 /// Delays and jitters to choose from, in milliseconds.
@@ -40,23 +40,24 @@ impl LinkWindow {
     }
 
     /// The ends that the node has links with: its upstream first, the clients last.
-    fn partners(&self, model: Model) -> Vec<LinkEnd> {
+    fn linked_ends(&self, model: Model) -> Vec<LinkEnd> {
         let me = LinkEnd::from(self.node.clone());
-        let nodes = model.names().cloned().map(LinkEnd::from);
-        let mut ends: Vec<LinkEnd> = nodes.filter(|e| model.connects(&me, e) || model.connects(e, &me)).collect();
-        ends.sort_by_key(|e| !model.connects(&me, e));
+        let nodes = model.node_names().cloned().map(LinkEnd::from);
+        let mut ends: Vec<LinkEnd> =
+            nodes.filter(|e| model.would_connect_to(&me, e) || model.would_connect_to(e, &me)).collect();
+        ends.sort_by_key(|e| !model.would_connect_to(&me, e));
         ends.push(LinkEnd::Client);
         ends
     }
 
     /// Both ends of the link shown: the node's own, and the other.
-    fn ends(&self, model: Model) -> (LinkEnd, LinkEnd) {
-        let other = self.partners(model).into_iter().nth(self.list.with).unwrap_or(LinkEnd::Client);
+    fn selected_link_ends(&self, model: Model) -> (LinkEnd, LinkEnd) {
+        let other = self.linked_ends(model).into_iter().nth(self.list.with).unwrap_or(LinkEnd::Client);
         (self.node.clone().into(), other)
     }
 
     /// The commands for the link between these two, and what each does.
-    fn commands(&self, me: &LinkEnd, other: &LinkEnd) -> Vec<CommandChoice> {
+    fn link_command_choices(&self, me: &LinkEnd, other: &LinkEnd) -> Vec<CommandChoice> {
         let (delay, jitter) = DELAYS[self.amount % DELAYS.len()];
         let slow = LinkDelay { delay_us: delay * 1_000, jitter_us: jitter * 1_000 };
         let rate = RATES[self.amount % RATES.len()] * 1_024;
@@ -84,14 +85,15 @@ impl Window for LinkWindow {
     }
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
-        let (me, other) = self.ends(model);
-        let commands = self.commands(&me, &other);
+        let (me, other) = self.selected_link_ends(model);
+        let commands = self.link_command_choices(&me, &other);
         let foot = "↑↓ select   ←→ amount   Tab other link   Enter applies   Esc";
         let size = (78, commands.len() as u16 + 9);
-        let inner = window(buf, size, &format!("Link {other} – {me}"), foot, &view.theme);
-        widgets::line(buf, inner, state(model, &other, &me, &view.theme));
-        let rest = widgets::lines(buf, widgets::below(inner, 1), traffic(model, &other, &me, &view.theme));
-        self.list.draw(buf, widgets::below(rest, 1), &commands, model, view);
+        let inner = draw_window_frame(buf, size, &format!("Link {other} – {me}"), foot, &view.theme);
+        widgets::line(buf, inner, link_state_line(model, &other, &me, &view.theme));
+        let rest =
+            widgets::lines(buf, widgets::skip_top_rows(inner, 1), link_traffic_lines(model, &other, &me, &view.theme));
+        self.list.draw(buf, widgets::skip_top_rows(rest, 1), &commands, model, view);
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
@@ -99,20 +101,24 @@ impl Window for LinkWindow {
             Key::Left => self.amount = self.amount.saturating_sub(1),
             Key::Right => self.amount = (self.amount + 1).min(4),
             _ => {
-                let (me, other) = self.ends(model);
-                let commands = self.commands(&me, &other);
-                return self.list.key(key, &commands, self.partners(model).len(), model, view);
+                let (me, other) = self.selected_link_ends(model);
+                let commands = self.link_command_choices(&me, &other);
+                return self.list.handle_key(key, &commands, self.linked_ends(model).len(), model, view);
             }
         }
         WindowOutcome::Stay(None)
     }
 }
 
-fn state(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Line<'static> {
+fn link_state_line(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Line<'static> {
     let here = |f: &&LinkFault| [(a, b), (b, a)].contains(&(&f.from, &f.to));
     let faults: Vec<String> =
-        model.shared.links.faults().iter().filter(here).map(|f| format!("{} {f}", f.kind.sign())).collect();
-    let away = model.shared.regions.away(a, b).map_or(String::new(), |away| format!("{b} is {away} (round trip). "));
+        model.shared.links.faults().iter().filter(here).map(|f| format!("{} {f}", f.kind.display_symbol())).collect();
+    let away = model
+        .shared
+        .regions
+        .distance_between(a, b)
+        .map_or(String::new(), |away| format!("{b} is {away} (round trip). "));
     if faults.is_empty() {
         let has_sidecar = model.shared.platform.sidecar_reason.is_some()
             && away.is_empty()
@@ -124,7 +130,7 @@ fn state(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Line<'static>
     Line::styled(format!("{away}{}", faults.join("   ")), theme.bad)
 }
 
-fn traffic(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Vec<Line<'static>> {
+fn link_traffic_lines(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Vec<Line<'static>> {
     let here = |t: &&Traffic| !t.external && [(a, b), (b, a)].contains(&(&t.from, &t.to));
     let Some(t) = model.shared.traffic.iter().find(here) else {
         let why = match &model.shared.platform.direct_links {
@@ -136,7 +142,7 @@ fn traffic(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Vec<Line<'s
     let one = |from: &LinkEnd, to: &LinkEnd, p: DirectionTraffic| {
         let messages =
             p.messages.map_or_else(|| "messages unknown".to_owned(), |n| metrics::plural(n as usize, "message"));
-        Line::styled(format!("{from} → {to}: {}, {messages}", metrics::bytes(p.bytes)), theme.dim)
+        Line::styled(format!("{from} → {to}: {}, {messages}", metrics::format_bytes(p.bytes)), theme.dim)
     };
     let open = metrics::plural(t.open as usize, "connection");
     let turns = metrics::plural(t.round_trips as usize, "round trip");

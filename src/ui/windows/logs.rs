@@ -9,8 +9,8 @@ use crate::keys::Key;
 use crate::model::{LogEntry, Model, NodeName};
 use crate::ui::theme::Theme;
 use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, window};
-use crate::ui::windows::cursor::{next_node, scroll_up};
+use crate::ui::widgets::{self, draw_window_frame};
+use crate::ui::windows::cursor::{node_at_offset, try_scroll_from_bottom};
 use crate::ui::windows::input_line::InputLine;
 use crate::ui::{metrics, prose};
 
@@ -41,25 +41,25 @@ impl Window for LogsWindow {
         let theme = &view.theme;
         let foot = "↑↓ scroll   ←→ other node   / filter   Esc closes";
         let size = (buf.area.width.saturating_sub(4), buf.area.height.saturating_sub(4));
-        let inner = window(buf, size, &format!("Log of {name}"), foot, theme);
+        let inner = draw_window_frame(buf, size, &format!("Log of {name}"), foot, theme);
         let Some(node) = model.node(name) else { return };
         if self.typing {
             filter.draw(buf, inner, "/", theme);
         } else if !filter.text.is_empty() {
             widgets::line(buf, inner, Line::styled(format!("/{}", filter.text), theme.key));
         }
-        let body = widgets::below(inner, u16::from(self.typing || !filter.text.is_empty()));
+        let body = widgets::skip_top_rows(inner, u16::from(self.typing || !filter.text.is_empty()));
         let query = filter.text.to_lowercase();
         let has_it = |text: &str| query.is_empty() || text.to_lowercase().contains(&query);
         let matches = |l: &&LogEntry| has_it(&l.line.text) || has_it(&l.line.severity);
         let total = node.logs.iter().filter(matches).count();
         if total == 0 {
             let text = if node.logs.is_empty() { "It has logged nothing yet." } else { "No line matches." };
-            return widgets::placeholder(buf, body, text, theme);
+            return widgets::draw_placeholder(buf, body, text, theme);
         }
         // From the newest back until the window is full: a long line takes several rows.
         let newest = node.logs.iter().rev().filter(matches).skip(self.up.min(total - 1));
-        let rows = newest.flat_map(|logged| entry(logged, usize::from(body.width), theme).into_iter().rev());
+        let rows = newest.flat_map(|logged| log_entry_lines(logged, usize::from(body.width), theme).into_iter().rev());
         let rows: Vec<Line> = rows.take(usize::from(body.height)).collect();
         widgets::lines(buf, body, rows.into_iter().rev());
     }
@@ -71,30 +71,30 @@ impl Window for LogsWindow {
             _ if self.typing && self.filter.key(key) => self.up = 0,
             Key::Char('/') => self.typing = true,
             Key::Char('L' | 'q') | Key::Enter => return WindowOutcome::Close(None),
-            Key::Left => self.node = next_node(model, &self.node, -1),
-            Key::Right | Key::Tab => self.node = next_node(model, &self.node, 1),
+            Key::Left => self.node = node_at_offset(model, &self.node, -1),
+            Key::Right | Key::Tab => self.node = node_at_offset(model, &self.node, 1),
             Key::Home => self.up = 5_000,
-            _ => drop(scroll_up(&mut self.up, key)),
+            _ => drop(try_scroll_from_bottom(&mut self.up, key)),
         }
         WindowOutcome::Stay(None)
     }
 
-    fn input(&mut self) -> Option<&mut InputLine> {
+    fn input_line(&mut self) -> Option<&mut InputLine> {
         self.typing.then_some(&mut self.filter)
     }
 
-    fn keeps_esc(&self) -> bool {
+    fn handles_esc(&self) -> bool {
         self.typing || !self.filter.text.is_empty()
     }
 }
 
-fn entry(logged: &LogEntry, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+fn log_entry_lines(logged: &LogEntry, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let style = match logged.line.severity.as_str() {
         "ERROR" | "FATAL" | "PANIC" => theme.bad,
         "WARNING" => theme.warn,
         "LOG" | "" => Style::new(),
         _ => theme.dim,
     };
-    let time = span!(theme.dim; "{} ", metrics::timestamp(logged.at));
+    let time = span!(theme.dim; "{} ", metrics::format_timestamp(logged.at));
     prose::wrap_spans(&[time, span!(style; "{:<8} {}", logged.line.severity, logged.line.text)], width, 17)
 }

@@ -12,8 +12,8 @@ use crate::model::commands::RuleCommand;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::ui::theme::Theme;
 use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, window};
-use crate::ui::windows::cursor::choose;
+use crate::ui::widgets::{self, draw_window_frame};
+use crate::ui::windows::cursor::move_list_cursor;
 use crate::ui::{prose, rule_text};
 
 const KINDS: [(&str, &str); 3] = [
@@ -38,20 +38,23 @@ pub struct RuleWindow {
 impl RuleWindow {
     /// The rule in force, and the nodes that it doesn't list yet.
     pub fn new(model: Model) -> Self {
-        let rule = model.serving_rule().unwrap_or_default();
+        let rule = model.write_target_rule().unwrap_or_default();
         let mut names: Vec<(String, bool)> = rule.names().iter().map(|n| (n.clone(), true)).collect();
-        let others = model.nodes.iter().filter(|n| Some(&n.name) != model.serving() && !rule.lists(n.name.as_str()));
+        let others = model
+            .nodes
+            .iter()
+            .filter(|n| Some(&n.name) != model.write_target_name() && !rule.matches_standby(n.name.as_str()));
         names.extend(others.map(|node| (node.name.to_string(), false)));
         let kind = match rule {
             SyncRule::Off => 0,
             SyncRule::First(..) => 1,
             SyncRule::Any(..) => 2,
         };
-        Self { kind, k: rule.needed().max(1), names, line: 0 }
+        Self { kind, k: rule.required_confirmations().max(1), names, line: 0 }
     }
 
     /// The rule as edited so far; off where no name is listed.
-    fn rule(&self) -> SyncRule {
+    fn edited_rule(&self) -> SyncRule {
         let names: Vec<String> = self.names.iter().filter(|(_, on)| *on).map(|(n, _)| n.clone()).collect();
         match self.kind {
             _ if names.is_empty() => SyncRule::Off,
@@ -61,12 +64,12 @@ impl RuleWindow {
         }
     }
 
-    fn row(&self, at: usize, theme: &Theme, word: &str, value: &str, note: &str) -> Line<'static> {
-        let here = self.line == at;
+    fn field_line(&self, line_index: usize, theme: &Theme, label: &str, value: &str, note: &str) -> Line<'static> {
+        let here = self.line == line_index;
         let style = if here { theme.selected } else { Style::new() };
         line![
             Span::styled(if here { "▸ " } else { "  " }, theme.key),
-            span!(theme.dim; "{word:<9} "),
+            span!(theme.dim; "{label:<9} "),
             span!(style; "{value:<16}"),
             span!(theme.dim; "  {note}"),
         ]
@@ -74,10 +77,14 @@ impl RuleWindow {
 
     /// The SQL that sets the rule, and what it means.
     fn draw_explanation(&self, buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) {
-        let (rule, width) = (self.rule(), usize::from(area.width));
-        let sql = format!("ALTER SYSTEM SET synchronous_standby_names = '{}'", rule.setting());
+        let (rule, width) = (self.edited_rule(), usize::from(area.width));
+        let sql = format!("ALTER SYSTEM SET synchronous_standby_names = '{}'", rule.to_setting_value());
         let rest = widgets::lines(buf, area, prose::wrap(&sql, theme.code, width));
-        widgets::lines(buf, widgets::below(rest, 1), prose::wrap(&model.explain_rule(&rule), Style::new(), width));
+        widgets::lines(
+            buf,
+            widgets::skip_top_rows(rest, 1),
+            prose::wrap(&model.explain_rule(&rule), Style::new(), width),
+        );
     }
 }
 
@@ -89,13 +96,14 @@ impl Window for RuleWindow {
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let foot = "↑↓ line   ←→ change   Space ticks   [ and ] reorder   Enter applies   Esc";
-        let whose = rule_text::server_to_name(model).map_or(String::new(), |server| format!(" of {server}"));
+        let whose =
+            rule_text::serving_primary_if_ambiguous(model).map_or(String::new(), |server| format!(" of {server}"));
         let title = format!("Synchronous rule{whose}");
-        let inner = window(buf, (84, self.names.len() as u16 + 12), &title, foot, theme);
+        let inner = draw_window_frame(buf, (84, self.names.len() as u16 + 12), &title, foot, theme);
         let (kind, meaning) = KINDS[usize::from(self.kind.min(2))];
-        let mut lines = vec![self.row(0, theme, "kind", &format!("◀ {kind} ▶"), meaning)];
+        let mut lines = vec![self.field_line(0, theme, "kind", &format!("◀ {kind} ▶"), meaning)];
         let k = if self.kind == 0 { "–".to_owned() } else { format!("◀ {} ▶", self.k) };
-        lines.push(self.row(1, theme, "how many", &k, "must confirm before a commit returns"));
+        lines.push(self.field_line(1, theme, "how many", &k, "must confirm before a commit returns"));
         lines.push(Line::default());
         // Only the server's own name gives no sync candidate: an unknown name gives one without a standby.
         let is_own = |name: &str| name != "*" && model.sync_candidates(&single_standby_rule(name)).is_empty();
@@ -113,15 +121,17 @@ impl Window for RuleWindow {
                 Some(first) if first.state.is_none() => "no standby has this name",
                 _ => order,
             };
-            lines.push(self.row(i + 2, theme, "", &tick, note));
+            lines.push(self.field_line(i + 2, theme, "", &tick, note));
         }
         let rest = widgets::lines(buf, inner, lines);
-        self.draw_explanation(buf, widgets::below(rest, 1), model, theme);
+        self.draw_explanation(buf, widgets::skip_top_rows(rest, 1), model, theme);
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
         match (key, self.line) {
-            (Key::Enter, _) => return WindowOutcome::Close(view.run(model, RuleCommand::Sync(self.rule()).into())),
+            (Key::Enter, _) => {
+                return WindowOutcome::Close(view.run(model, RuleCommand::Sync(self.edited_rule()).into()));
+            }
             (Key::Left, 0) => self.kind = (self.kind + 2) % 3,
             (Key::Right | Key::Char(' '), 0) => self.kind = (self.kind + 1) % 3,
             (Key::Left, 1) => self.k = self.k.saturating_sub(1).max(1),
@@ -139,7 +149,7 @@ impl Window for RuleWindow {
                     self.line = to;
                 }
             }
-            _ => choose(&mut self.line, key, self.names.len() + 2),
+            _ => move_list_cursor(&mut self.line, key, self.names.len() + 2),
         }
         WindowOutcome::Stay(None)
     }

@@ -10,12 +10,12 @@ use ratatui::text::Line;
 use crate::keys::{Intent, Key};
 use crate::model::Model;
 use crate::ui::class::ClassStatus;
-use crate::ui::large_text::{LETTER, letters};
+use crate::ui::large_text::{LETTER, draw_large_letters};
 use crate::ui::prose;
 use crate::ui::theme::Glyphs;
 use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, below, window};
-use crate::ui::windows::cursor::scroll;
+use crate::ui::widgets::{self, draw_window_frame, skip_top_rows};
+use crate::ui::windows::cursor::scroll_from_top;
 
 /// Cameras want black on white, whatever the theme is.
 const PAPER: Style = Style::new().fg(Color::Indexed(16)).bg(Color::Indexed(231));
@@ -35,16 +35,20 @@ impl Window for ShareWindow {
 
     fn draw(&self, buf: &mut Buffer, _: Model, view: &View) {
         let foot = format!("Tab {}   o stops sharing   Esc closes", if self.shows_list { "address" } else { "pairs" });
-        let title = view
-            .audience
-            .as_ref()
-            .map_or("Not shared".to_owned(), |audience| format!("{} · {}", audience.url, audience.summary()));
-        let inner = window(buf, (100, 26), &title, &foot, &view.theme);
+        let title = view.audience.as_ref().map_or("Not shared".to_owned(), |audience| {
+            format!("{} · {}", audience.url, audience.attendance_summary())
+        });
+        let inner = draw_window_frame(buf, (100, 26), &title, &foot, &view.theme);
         match &view.audience {
             Some(audience) if self.shows_list => {
-                widgets::page(buf, inner, list(audience, inner.width.into()), self.scroll)
+                widgets::draw_scrolled_text(
+                    buf,
+                    inner,
+                    class_overview_lines(audience, inner.width.into()),
+                    self.scroll,
+                );
             }
-            Some(audience) => address(buf, inner, &audience.url, view),
+            Some(audience) => draw_url_and_qr_code(buf, inner, &audience.url, view),
             None => {}
         }
     }
@@ -54,29 +58,32 @@ impl Window for ShareWindow {
             Key::Tab => self.shows_list = !self.shows_list,
             Key::Char('o') => return WindowOutcome::Close(Some(Intent::Share("off".to_owned()))),
             Key::Enter | Key::Char(' ' | 'U') => return WindowOutcome::Close(None),
-            _ => scroll(&mut self.scroll, key),
+            _ => scroll_from_top(&mut self.scroll, key),
         }
         WindowOutcome::Stay(None)
     }
 }
 
-fn list(audience: &ClassStatus, width: usize) -> Vec<Line<'static>> {
+fn class_overview_lines(audience: &ClassStatus, width: usize) -> Vec<Line<'static>> {
     let how = format!("Pairs join with: replab --join {}", audience.url.trim_start_matches("http://"));
-    std::iter::once(how).chain(audience.list()).flat_map(|text| prose::wrap(&text, Style::new(), width)).collect()
+    std::iter::once(how)
+        .chain(audience.teacher_overview_lines())
+        .flat_map(|text| prose::wrap(&text, Style::new(), width))
+        .collect()
 }
 
 /// The host has the whole width. Port and word stand below it, next to the QR code. No part is drawn that would be cut.
-fn address(buf: &mut Buffer, area: Rect, url: &str, view: &View) {
+fn draw_url_and_qr_code(buf: &mut Buffer, area: Rect, url: &str, view: &View) {
     let short = url.trim_start_matches("http://");
     let (host, rest) = short.split_at(short.rfind(':').unwrap_or(0));
     let (port, word) = rest.split_at(rest.find('/').map_or(0, |slash| slash + 1));
     let wide = |text: &str| text.len() as u16 * LETTER.0;
     if view.glyphs != Glyphs::All || wide(host) > area.width || area.height < 3 * (LETTER.1 + 1) {
-        widgets::lines(buf, below(area, 1), prose::wrap(short, view.theme.strong, area.width.into()));
+        widgets::lines(buf, skip_top_rows(area, 1), prose::wrap(short, view.theme.strong, area.width.into()));
     } else {
         let parts = [(host, view.theme.strong), (port, view.theme.strong), (word, view.theme.key)];
         for (line, (text, style)) in (0..).zip(parts) {
-            letters(buf, below(area, line * (LETTER.1 + 1)), text, style);
+            draw_large_letters(buf, skip_top_rows(area, line * (LETTER.1 + 1)), text, style);
         }
     }
     let Ok(code) = QrCode::with_error_correction_level(url, EcLevel::L) else { return };
@@ -85,6 +92,10 @@ fn address(buf: &mut Buffer, area: Rect, url: &str, view: &View) {
     if view.glyphs == Glyphs::All && wide(word) + width <= area.width && LETTER.1 + height <= area.height {
         let qr_area = Rect { x: area.right() - width, y: area.bottom() - height, width, height };
         buf.set_style(qr_area, PAPER);
-        widgets::lines(buf, widgets::inset(below(qr_area, 1), 2), drawn.lines().map(|row| Line::styled(row, PAPER)));
+        widgets::lines(
+            buf,
+            widgets::inset_horizontally(skip_top_rows(qr_area, 1), 2),
+            drawn.lines().map(|row| Line::styled(row, PAPER)),
+        );
     }
 }

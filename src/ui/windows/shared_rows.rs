@@ -8,7 +8,7 @@ use crate::model::commands::{SharedRowsCommand, SubscriptionCommand};
 use crate::model::nodes::topology::GroupName;
 use crate::model::primaries::shared_rows::{ConflictKind, ConflictPolicy};
 use crate::ui::view::{KeyResult, View, Window, WindowOutcome};
-use crate::ui::widgets::window;
+use crate::ui::widgets::draw_window_frame;
 use crate::ui::windows::command_list::{CommandChoice, CommandList};
 
 const CONFLICTS: [(ConflictKind, &str); 6] = [
@@ -28,8 +28,8 @@ const POLICIES: [(ConflictPolicy, &str); 4] = [
 ];
 
 /// The groups whose writes the shown one gets.
-fn publishers(model: Model<'_>) -> Vec<&GroupName> {
-    model.incoming().map(|subscription| &subscription.from).collect()
+fn publishing_groups(model: Model<'_>) -> Vec<&GroupName> {
+    model.incoming_subscriptions().map(|subscription| &subscription.from).collect()
 }
 
 #[derive(Debug, Default)]
@@ -42,13 +42,13 @@ impl SharedRowsWindow {
     pub(in crate::ui) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
         let why =
             "this group subscribes to no other group; `replab up --masters 2` opens a lab with two that share rows";
-        model.incoming().next().ok_or(why)?;
+        model.incoming_subscriptions().next().ok_or(why)?;
         Ok(Box::new(Self::default()))
     }
 
     /// The commands for rows that the shown group shares with another one, and what each does.
-    fn commands(&self, model: Model) -> Vec<CommandChoice> {
-        let others = publishers(model);
+    fn command_choices(&self, model: Model) -> Vec<CommandChoice> {
+        let others = publishing_groups(model);
         let (Some(own), Some(other)) = (&model.group_name, others.get(self.list.with)) else { return Vec::new() };
         let sides = || [own.clone(), (*other).clone()];
         let resolve =
@@ -73,16 +73,16 @@ impl Window for SharedRowsWindow {
     }
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
-        let commands = self.commands(model);
+        let commands = self.command_choices(model);
         let own = model.group_name.as_ref().map_or("", |name| name.as_str());
-        let other = publishers(model).get(self.list.with).map_or("", |name| name.as_str());
+        let other = publishing_groups(model).get(self.list.with).map_or("", |name| name.as_str());
         let title = format!("Rows that {own} and {other} share");
         let foot = "↑↓ select   Tab other group   Enter runs   Esc";
-        let inner = window(buf, (78, commands.len() as u16 + 2), &title, foot, &view.theme);
+        let inner = draw_window_frame(buf, (78, commands.len() as u16 + 2), &title, foot, &view.theme);
         self.list.draw(buf, inner, &commands, model, view);
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
-        self.list.key(key, &self.commands(model), publishers(model).len(), model, view)
+        self.list.handle_key(key, &self.command_choices(model), publishing_groups(model).len(), model, view)
     }
 }

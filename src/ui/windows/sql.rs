@@ -12,8 +12,8 @@ use crate::model::nodes::sql_result::SqlResult;
 use crate::model::{Model, NodeName};
 use crate::ui::theme::Theme;
 use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, window};
-use crate::ui::windows::cursor::{next_node, scroll};
+use crate::ui::widgets::{self, draw_window_frame};
+use crate::ui::windows::cursor::{node_at_offset, scroll_from_top};
 use crate::ui::windows::input_line::InputLine;
 use crate::ui::{metrics, prose};
 
@@ -37,12 +37,12 @@ impl SqlWindow {
     }
 
     /// Brings a statement back that was run before. The newest is the one that the lesson asks for.
-    fn recall(&mut self, back: usize, model: Model, view: &View) {
+    fn recall_from_history(&mut self, steps_back: usize, model: Model, view: &View) {
         let wanted = model.shared.script.as_ref().and_then(Script::expected_command).and_then(Command::sql);
         let mut earlier = wanted.map(|sql| &sql.text).into_iter().chain(view.statements.iter().rev());
-        let text = back.checked_sub(1).and_then(|n| earlier.nth(n));
-        if back == 0 || text.is_some() {
-            (self.back, self.input) = (back, text.map(InputLine::with).unwrap_or_default());
+        let text = steps_back.checked_sub(1).and_then(|n| earlier.nth(n));
+        if steps_back == 0 || text.is_some() {
+            (self.back, self.input) = (steps_back, text.map(InputLine::with_text).unwrap_or_default());
         }
     }
 }
@@ -56,15 +56,15 @@ impl Window for SqlWindow {
         let theme = &view.theme;
         let size = (buf.area.width.saturating_sub(6).min(120), buf.area.height.saturating_sub(4).min(30));
         let foot = "Enter runs   ↑ earlier   PgUp PgDn   Tab other node   Esc closes";
-        let inner = window(buf, size, &format!("SQL on {}", self.node), foot, theme);
+        let inner = draw_window_frame(buf, size, &format!("SQL on {}", self.node), foot, theme);
         self.input.draw(buf, inner, &format!("{}=# ", self.node), theme);
-        let body = widgets::below(inner, 2);
+        let body = widgets::skip_top_rows(inner, 2);
         let Some((from, result)) = model.shared.user_sql.as_ref().or(model.shared.sql.as_ref()) else {
             let example = "For example: SELECT pg_is_in_recovery(), or TABLE pg_stat_replication";
-            return widgets::placeholder(buf, body, example, theme);
+            return widgets::draw_placeholder(buf, body, example, theme);
         };
-        let rest = widgets::lines(buf, body, head(from, result, usize::from(body.width), theme));
-        table(buf, rest, result, self.scroll, theme);
+        let rest = widgets::lines(buf, body, result_header_lines(from, result, usize::from(body.width), theme));
+        draw_result_table(buf, rest, result, self.scroll, theme);
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
@@ -77,22 +77,22 @@ impl Window for SqlWindow {
                 let sql = Sql { node: self.node.clone(), session: None, text };
                 return WindowOutcome::Stay(view.run(model, sql.into()));
             }
-            Key::Up => self.recall(self.back + 1, model, view),
-            Key::Down => self.recall(self.back.saturating_sub(1), model, view),
-            Key::Tab => self.node = next_node(model, &self.node, 1),
+            Key::Up => self.recall_from_history(self.back + 1, model, view),
+            Key::Down => self.recall_from_history(self.back.saturating_sub(1), model, view),
+            Key::Tab => self.node = node_at_offset(model, &self.node, 1),
             _ if self.input.key(key) => {}
-            _ => scroll(&mut self.scroll, key),
+            _ => scroll_from_top(&mut self.scroll, key),
         }
         WindowOutcome::Stay(None)
     }
 
-    fn input(&mut self) -> Option<&mut InputLine> {
+    fn input_line(&mut self) -> Option<&mut InputLine> {
         Some(&mut self.input)
     }
 }
 
 /// Who answered, with its notices and its error.
-fn head(from: &NodeName, result: &SqlResult, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+fn result_header_lines(from: &NodeName, result: &SqlResult, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let what = if result.error.is_some() { "refused:".to_owned() } else { format!("answered: {}", result.tag) };
     let mut lines = vec![Line::styled(format!("{from} {what}"), theme.dim)];
     lines.extend(result.notices.iter().flat_map(|notice| prose::wrap(notice, theme.warn, width)));
@@ -102,7 +102,7 @@ fn head(from: &NodeName, result: &SqlResult, width: usize, theme: &Theme) -> Vec
     lines
 }
 
-fn table(buf: &mut Buffer, area: Rect, result: &SqlResult, scroll: usize, theme: &Theme) {
+fn draw_result_table(buf: &mut Buffer, area: Rect, result: &SqlResult, scroll: usize, theme: &Theme) {
     let width = |(i, name): (usize, &String)| {
         let values = result.rows.iter().take(200).filter_map(|row| row.get(i));
         let widths = values.map(|value| prose::width(value.as_deref().unwrap_or("NULL")));
@@ -113,13 +113,14 @@ fn table(buf: &mut Buffer, area: Rect, result: &SqlResult, scroll: usize, theme:
         return;
     }
     let heads = result.columns.iter().map(|name| Span::styled(name, theme.title));
-    widgets::row(buf, area, &widgets::cells(&widths, widths.len(), heads));
-    let body = widgets::top(widgets::below(area, 1), area.height.saturating_sub(2));
+    widgets::draw_row(buf, area, &widgets::table_row_cells(&widths, widths.len(), heads));
+    let body = widgets::top_rows(widgets::skip_top_rows(area, 1), area.height.saturating_sub(2));
     for (values, row) in result.rows.iter().skip(scroll.min(result.rows.len().saturating_sub(1))).zip(body.rows()) {
         let texts = values.iter().map(|value| value.as_ref().map_or(Span::styled("NULL", theme.dim), Span::raw));
-        widgets::row(buf, row, &widgets::cells(&widths, widths.len(), texts));
+        widgets::draw_row(buf, row, &widgets::table_row_cells(&widths, widths.len(), texts));
     }
     let kept = metrics::plural(result.rows.len(), "row");
-    let foot = if result.more > 0 { format!("{kept} shown, {} more", metrics::count(result.more)) } else { kept };
+    let foot =
+        if result.more > 0 { format!("{kept} shown, {} more", metrics::format_count(result.more)) } else { kept };
     widgets::line(buf, widgets::last_row(area), Line::styled(foot, theme.dim));
 }

@@ -5,11 +5,11 @@ use ratatui::macros::span;
 use ratatui::text::{Line, Span};
 
 use crate::keys::{Intent, Key};
-use crate::model::commands::steps::{as_commands, joined};
+use crate::model::commands::steps::{format_as_shell_script, join_steps};
 use crate::model::{ExactStep, Model};
 use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, window};
-use crate::ui::windows::cursor::scroll;
+use crate::ui::widgets::{self, draw_window_frame};
+use crate::ui::windows::cursor::scroll_from_top;
 use crate::ui::{metrics, prose};
 
 #[derive(Debug)]
@@ -23,20 +23,20 @@ pub struct StepsWindow {
 impl StepsWindow {
     /// Shows the selected entry, or the last action.
     pub fn new(model: Model, view: &View) -> Self {
-        Self { entry: view.journal.unwrap_or_else(|| model.shared.journal.last_action()), scroll: 0 }
+        Self { entry: view.journal.unwrap_or_else(|| model.shared.journal.last_entry_number_with_steps()), scroll: 0 }
     }
 
     /// Copies the steps, or the entry itself where there are none.
     pub(in crate::ui) fn copy(&self, model: Model, view: &mut View) -> Option<Intent> {
-        let (n, entry) = model.entry(self.entry)?;
-        let (text, how) = match model.shared.journal.steps_for(n) {
+        let (n, entry) = model.visible_journal_entry(self.entry)?;
+        let (text, how) = match model.shared.journal.steps_of_entry(n) {
             [] => (entry.text.clone(), ""),
-            steps if model.shared.has_shell_commands() => {
-                (as_commands(steps, &model.shared.lab), ", as commands for a shell")
+            steps if model.shared.can_show_steps_as_shell() => {
+                (format_as_shell_script(steps, &model.shared.lab), ", as commands for a shell")
             }
-            steps => (joined(steps, "\n"), ""),
+            steps => (join_steps(steps, "\n"), ""),
         };
-        Some(view.copy(text, how))
+        Some(view.copy_to_clipboard(text, how))
     }
 }
 
@@ -48,16 +48,16 @@ impl Window for StepsWindow {
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let foot = "↑↓ scroll   ←→ other entries   y copies   Esc closes";
-        let inner = window(buf, (100, buf.area.height.saturating_sub(6)), "What was done", foot, theme);
-        let Some((n, entry)) = model.entry(self.entry) else {
-            return widgets::placeholder(buf, inner, "Nothing has happened yet.", theme);
+        let inner = draw_window_frame(buf, (100, buf.area.height.saturating_sub(6)), "What was done", foot, theme);
+        let Some((n, entry)) = model.visible_journal_entry(self.entry) else {
+            return widgets::draw_placeholder(buf, inner, "Nothing has happened yet.", theme);
         };
         let width = usize::from(inner.width);
-        let head = format!("{}  {}", metrics::timestamp(entry.at), entry.actor.word());
+        let head = format!("{}  {}", metrics::format_timestamp(entry.at), entry.actor.word());
         let mut lines = vec![Line::styled(head, theme.dim)];
         lines.extend(prose::wrap(&entry.text, widgets::tone(theme, entry.tone).patch(theme.title), width));
         lines.push(Line::default());
-        let steps = model.shared.journal.steps_for(n);
+        let steps = model.shared.journal.steps_of_entry(n);
         if steps.is_empty() {
             let is_running = model.shared.ops.values().any(|op| op.entry == Some(n));
             let none = "This action needed no SQL, file change or Docker call.";
@@ -70,18 +70,18 @@ impl Window for StepsWindow {
             lines.push(Line::default());
             lines.extend(prose::wrap(manual_steps_note(steps, model), theme.dim, width));
         }
-        widgets::page(buf, inner, lines, self.scroll);
+        widgets::draw_scrolled_text(buf, inner, lines, self.scroll);
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
-        let nearest = |n: usize| model.entry(n).map_or(0, |(n, _)| n);
+        let nearest = |n: usize| model.visible_journal_entry(n).map_or(0, |(n, _)| n);
         self.entry = nearest(self.entry);
         match key {
             Key::Char('y') => return WindowOutcome::Stay(self.copy(model, view)),
             Key::Left => *self = Self { entry: nearest(self.entry.saturating_sub(1)), scroll: 0 },
             Key::Right => *self = Self { entry: nearest(self.entry + 1), scroll: 0 },
             Key::Enter | Key::Char('q' | 'J') => return WindowOutcome::Close(None),
-            _ => scroll(&mut self.scroll, key),
+            _ => scroll_from_top(&mut self.scroll, key),
         }
         WindowOutcome::Stay(None)
     }
@@ -91,7 +91,7 @@ impl Window for StepsWindow {
 fn manual_steps_note(steps: &[ExactStep], model: Model) -> &'static str {
     if steps.iter().any(|step| matches!(step, ExactStep::RealWorld(_))) {
         "The lab's own relays did this. Between real servers, the commands in parentheses do the same."
-    } else if model.shared.has_shell_commands() {
+    } else if model.shared.can_show_steps_as_shell() {
         "These are the exact steps. The lab uses the Docker API. y copies SQL and Docker calls as commands for a shell, and the rest as comments."
     } else {
         "These are the exact steps."

@@ -14,7 +14,7 @@ use crate::model::work::ledger::count;
 use crate::model::work::verdict::{Verdict, Verification};
 use crate::ui::theme::Theme;
 use crate::ui::view::{KeyResult, View, Window, WindowOutcome};
-use crate::ui::widgets::{self, window};
+use crate::ui::widgets::{self, draw_window_frame};
 use crate::ui::{metrics, prose};
 
 /// Columns of a node's name and of the numbers; the same on a narrow screen.
@@ -39,8 +39,8 @@ impl Window for VerdictWindow {
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
         let Some(v) = &model.verification else {
-            let inner = window(buf, (60, 5), "Verdict", "Esc closes", theme);
-            return widgets::placeholder(buf, inner, "No node was read yet. v reads them.", theme);
+            let inner = draw_window_frame(buf, (60, 5), "Verdict", "Esc closes", theme);
+            return widgets::draw_placeholder(buf, inner, "No node was read yet. v reads them.", theme);
         };
         let style = match v.verdict {
             Verdict::Sound if v.is_healthy() => theme.good,
@@ -58,12 +58,12 @@ impl Window for VerdictWindow {
         }
         let foot = "stranded: acknowledged, missing on the primary, and still on this node";
         let foot = prose::wrap(foot, theme.dim, width);
-        let title = format!("Verdict, read at {}", v.at.clock());
+        let title = format!("Verdict, read at {}", v.at.format_elapsed());
         let height = (summary.len() + v.nodes.len() + foot.len() + 4) as u16;
-        let inner = window(buf, (80, height), &title, "Esc closes", theme);
-        let below = widgets::below(widgets::lines(buf, inner, summary), 1);
-        table(buf, below, v, theme);
-        widgets::lines(buf, widgets::below(below, v.nodes.len() as u16 + 1), foot);
+        let inner = draw_window_frame(buf, (80, height), &title, "Esc closes", theme);
+        let below = widgets::skip_top_rows(widgets::lines(buf, inner, summary), 1);
+        draw_per_node_table(buf, below, v, theme);
+        widgets::lines(buf, widgets::skip_top_rows(below, v.nodes.len() as u16 + 1), foot);
     }
 
     /// Any key closes what is only read.
@@ -72,20 +72,21 @@ impl Window for VerdictWindow {
     }
 }
 
-fn table(buf: &mut Buffer, area: Rect, v: &Verification, theme: &Theme) {
+fn draw_per_node_table(buf: &mut Buffer, area: Rect, v: &Verification, theme: &Theme) {
     let widths = if area.width < 62 { NARROW } else { WIDE };
     let heads = ["node", "present", "missing", "stranded"].map(|head| Span::styled(head, theme.dim));
-    widgets::row(buf, area, &widgets::cells(&widths, 1, heads));
+    widgets::draw_row(buf, area, &widgets::table_row_cells(&widths, 1, heads));
     for ((node, tally), row) in v.nodes.iter().zip(area.rows().skip(1)) {
         let name = Span::styled(node.as_str(), theme.strong);
-        let alarm = |n: u64| Span::styled(metrics::count(n), if n > 0 { theme.warn } else { Style::new() });
+        let alarm = |n: u64| Span::styled(metrics::format_count(n), if n > 0 { theme.warn } else { Style::new() });
         let cells = if let Some(why) = &tally.unreadable {
             let widths = [widths[0], area.width.saturating_sub(widths[0] + 1)];
-            widgets::cells(&widths, 2, [name, span!(theme.warn; "not read: {why}")])
+            widgets::table_row_cells(&widths, 2, [name, span!(theme.warn; "not read: {why}")])
         } else {
-            let (present, stranded) = (Span::raw(metrics::count(tally.present)), v.held.get(node).map_or(0, count));
-            widgets::cells(&widths, 1, [name, present, alarm(tally.missing), alarm(stranded)])
+            let (present, stranded) =
+                (Span::raw(metrics::format_count(tally.present)), v.held.get(node).map_or(0, count));
+            widgets::table_row_cells(&widths, 1, [name, present, alarm(tally.missing), alarm(stranded)])
         };
-        widgets::row(buf, row, &cells);
+        widgets::draw_row(buf, row, &cells);
     }
 }

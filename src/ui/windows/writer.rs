@@ -8,8 +8,8 @@ use crate::model::basics::terms::CommitLevel;
 use crate::model::commands::{Command, Rate, WorkloadCommand};
 use crate::ui::metrics;
 use crate::ui::view::{View, Window, WindowOutcome};
-use crate::ui::widgets::{self, Cell, window};
-use crate::ui::windows::cursor::choose;
+use crate::ui::widgets::{self, Cell, draw_window_frame};
+use crate::ui::windows::cursor::move_list_cursor;
 
 #[derive(Debug, Default)]
 pub struct WriterWindow {
@@ -19,19 +19,19 @@ pub struct WriterWindow {
 
 impl WriterWindow {
     /// The command that raises the value under the cursor, or lowers it.
-    fn change(&self, model: Model, up: bool) -> Option<Command> {
+    fn command_to_adjust_value(&self, model: Model, increase: bool) -> Option<Command> {
         const CLIENTS: [u32; 10] = [0, 1, 2, 4, 8, 12, 16, 24, 32, 64];
         const RATES: [u32; 10] = [1, 2, 5, 10, 20, 50, 100, 500, 1_000, 5_000];
         let plan = &model.writer.plan;
         let command = match self.line {
-            0 => WorkloadCommand::Clients(neighbour(&CLIENTS, plan.clients, up)?),
+            0 => WorkloadCommand::Clients(adjacent_preset(&CLIENTS, plan.clients, increase)?),
             1 => WorkloadCommand::Rate(match plan.rate {
-                Rate::Max if up => return None,
+                Rate::Max if increase => return None,
                 Rate::Max => Rate::PerSecond(RATES[RATES.len() - 1]),
-                Rate::PerSecond(n) => neighbour(&RATES, n, up).map_or(Rate::Max, Rate::PerSecond),
+                Rate::PerSecond(n) => adjacent_preset(&RATES, n, increase).map_or(Rate::Max, Rate::PerSecond),
             }),
             2 => {
-                let at = (plan.level as usize).checked_add_signed(if up { 1 } else { -1 })?;
+                let at = (plan.level as usize).checked_add_signed(if increase { 1 } else { -1 })?;
                 WorkloadCommand::Commit(*CommitLevel::ALL.get(at)?)
             }
             _ => return Some(pause(model)),
@@ -46,9 +46,9 @@ pub(in crate::ui) fn pause(model: Model) -> Command {
 }
 
 /// The next larger or smaller value of the row; None beyond its upper end, the lowest beyond its lower.
-fn neighbour(row: &[u32], now: u32, up: bool) -> Option<u32> {
-    let mut values = row.iter().copied();
-    if up { values.find(|v| *v > now) } else { values.rfind(|v| *v < now).or(Some(row[0])) }
+fn adjacent_preset(presets: &[u32], current: u32, increase: bool) -> Option<u32> {
+    let mut values = presets.iter().copied();
+    if increase { values.find(|v| *v > current) } else { values.rfind(|v| *v < current).or(Some(presets[0])) }
 }
 
 impl Window for WriterWindow {
@@ -61,7 +61,7 @@ impl Window for WriterWindow {
         let plan = &model.writer.plan;
         let rate = match plan.rate {
             Rate::Max => "max".to_owned(),
-            Rate::PerSecond(n) => metrics::per_second(n.into()),
+            Rate::PerSecond(n) => metrics::format_rate(n.into()),
         };
         let rows = [
             ("clients", plan.clients.to_string(), "write at the same time, each waiting for its answer"),
@@ -69,7 +69,7 @@ impl Window for WriterWindow {
             ("synchronous_commit", plan.level.to_string(), "what a commit waits for"),
             ("state", if plan.paused { "paused" } else { "writing" }.to_owned(), "pause and resume"),
         ];
-        let inner = window(buf, (76, 8), "Writer", "↑↓ select   ←→ change   Esc closes", theme);
+        let inner = draw_window_frame(buf, (76, 8), "Writer", "↑↓ select   ←→ change   Esc closes", theme);
         for ((i, (word, value, help)), row) in rows.into_iter().enumerate().zip(inner.rows().skip(1)) {
             let here = i == self.line;
             if here {
@@ -81,7 +81,7 @@ impl Window for WriterWindow {
                 Cell::new(16, &value, theme.key),
                 Cell::new(inner.width.saturating_sub(36), help, theme.dim),
             ];
-            widgets::row(buf, row, &cells);
+            widgets::draw_row(buf, row, &cells);
         }
     }
 
@@ -91,10 +91,10 @@ impl Window for WriterWindow {
             Key::Left | Key::Char('-') => false,
             Key::Right | Key::Char('+' | ' ') => true,
             _ => {
-                choose(&mut self.line, key, 4);
+                move_list_cursor(&mut self.line, key, 4);
                 return WindowOutcome::Stay(None);
             }
         };
-        WindowOutcome::Stay(self.change(model, up).and_then(|command| view.run(model, command)))
+        WindowOutcome::Stay(self.command_to_adjust_value(model, up).and_then(|command| view.run(model, command)))
     }
 }

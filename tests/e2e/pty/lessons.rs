@@ -129,7 +129,7 @@ fn lesson_text_is_fully_visible_at_80x24() {
         let (parts, key) = match &step.kind {
             StepKind::Ask(question) => (question.choices.clone(), (question.answer + 1).to_string()),
             StepKind::Say(text) | StepKind::Observe(text) => (paragraphs(text), " ".to_owned()),
-            StepKind::Reveal(of) => (paragraphs(&script.question(*of).unwrap().why), " ".to_owned()),
+            StepKind::Reveal(of) => (paragraphs(&script.question_at_step(*of).unwrap().why), " ".to_owned()),
             other => unreachable!("{other:?} is no text"),
         };
         // An action of the learner may come before this text, or after it: then the text stays until it is done.

@@ -65,7 +65,7 @@ fn step_text(script: &Script, step: &Step) -> String {
         StepKind::Ask(question) => {
             format!("\n**Question.** {}\n\n{}", demote_headings(&question.text), numbered(&question.choices))
         }
-        StepKind::Reveal(of) => script.question(*of).map_or(String::new(), answered),
+        StepKind::Reveal(of) => script.question_at_step(*of).map_or(String::new(), answered),
         StepKind::Goal { conditions, .. } => {
             let goal = conditions.iter().map(|c| format!("`{}`", c.text)).collect::<Vec<_>>().join(" and ");
             let hints = if step.hints.is_empty() { String::new() } else { collapsed("Hints", &numbered(&step.hints)) };

@@ -22,7 +22,8 @@ fn exercises_need_only_what_learners_have_done() {
     let (mut done, mut missing) = (BTreeSet::new(), Vec::new());
     for (name, text) in SHIPPED {
         let script = scenario::parse(name, text).unwrap().script;
-        let own = verbs(script.steps.iter().take_while(|step| step.word() != "task").filter(|step| step.by_learner));
+        let own =
+            verbs(script.steps.iter().take_while(|step| step.kind_name() != "task").filter(|step| step.by_learner));
         done.extend(own.clone());
         let is_exercise = script.steps.iter().any(|step| matches!(step.kind, StepKind::Task(_)));
         if is_exercise {

@@ -4,7 +4,7 @@ use super::{Lab, name, rows};
 
 use replab::model::basics::ids::OpId;
 use replab::model::commands::action::Action;
-use replab::model::commands::{Origin, PowerAction, Sql};
+use replab::model::commands::{CommandOrigin, PowerAction, Sql};
 use replab::model::lab::messages::{Msg, OpOutput};
 use replab::model::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab::model::nodes::sql_result::{SessionState, SqlResult};
@@ -69,20 +69,20 @@ fn sql_is_polled_until_it_matches() {
     lab.wait_ms(300);
     lab.answer(rows(&["7"]));
     assert!(lab.script().is_over());
-    assert_eq!((lab.details(), lab.script().tally()), (vec!["7"], (1, 0)));
+    assert_eq!((lab.details(), lab.script().passed_and_failed_counts()), (vec!["7"], (1, 0)));
 }
 
 /// The journal shows the statement and its final result, not each attempt.
 #[test]
 fn the_journal_has_the_last_answer_of_sql_that_is_repeated() {
     let mut lab = Lab::live("[[step]]\nsql = \"SELECT 1\"\non = \"s1\"\nvalue = 7\nwithin = \"9s\"\n", false);
-    let before = lab.model.shared.journal.written();
+    let before = lab.model.shared.journal.total_entries_written();
     for value in ["4", "5", "6", "7"] {
         lab.answer(rows(&[value]));
         lab.wait_ms(1_000);
         assert!(lab.model.shared.ops.values().all(|op| op.is_retry), "the top of the screen stays as it is");
     }
-    let text: Vec<&str> = lab.model.shared.journal.since(before - 1).map(|entry| entry.text.as_str()).collect();
+    let text: Vec<&str> = lab.model.shared.journal.entries_since(before - 1).map(|entry| entry.text.as_str()).collect();
     assert_eq!(text, ["sql s1 SELECT 1", "s1 answers: 7"]);
 }
 
@@ -129,8 +129,8 @@ session = "a"
 fn a_session_runs_in_the_background_and_is_kept() {
     let mut lab = Lab::live(SESSION, false);
     assert_eq!(lab.script().at, 1, "the lesson continues while it runs");
-    assert_eq!(lab.model.shared.sessions[&name("a")].word(), "running");
-    lab.msg(Msg::Command("sql p:a SELECT 1".parse().unwrap(), Origin::User));
+    assert_eq!(lab.model.shared.sessions[&name("a")].state_label(), "running");
+    lab.msg(Msg::Command("sql p:a SELECT 1".parse().unwrap(), CommandOrigin::User));
     let refused =
         lab.model.shared.journal.entries().any(|e| e.text.contains("session a still runs its last statement"));
     assert!(refused && lab.actions.len() == 1, "one statement at a time");
@@ -144,17 +144,17 @@ fn a_session_runs_in_the_background_and_is_kept() {
     assert!(!lab.closed);
     lab.done(id, Ok(OpOutput::Sql(SqlResult { tag: "COMMIT".into(), ..SqlResult::default() })));
     assert!(lab.script().is_over() && lab.closed, "at the end the lesson's sessions are closed");
-    assert_eq!(lab.model.shared.sessions[&name("a")].word(), "closed");
+    assert_eq!(lab.model.shared.sessions[&name("a")].state_label(), "closed");
 }
 
 /// The session is idle, so nothing else would notice. A statement started meanwhile gets its own result.
 #[test]
 fn a_session_that_its_server_ends_is_closed_at_once() {
     let mut lab = Lab::live("[[step]]\npause = \"100s\"\n", false);
-    let word = |lab: &Lab| lab.model.shared.sessions[&name("a")].word();
+    let word = |lab: &Lab| lab.model.shared.sessions[&name("a")].state_label();
     let ended = || Msg::SessionEnded(name("a"), "FATAL 25P03: terminating connection".to_owned());
     let ask = |lab: &mut Lab| {
-        lab.msg(Msg::Command("sql s1:a BEGIN".parse().unwrap(), Origin::User));
+        lab.msg(Msg::Command("sql s1:a BEGIN".parse().unwrap(), CommandOrigin::User));
         let Some((id, Action::Sql { opens, .. })) = lab.actions.pop() else { panic!("{:?}", lab.actions) };
         (id, opens)
     };
@@ -185,10 +185,10 @@ fn a_session_that_its_server_ends_is_closed_at_once() {
 fn silent_disconnect_is_not_blamed_on_the_server() {
     let gone = |command: Option<&str>, reported: &str| {
         let mut lab = Lab::live("[[step]]\npause = \"100s\"\n", false);
-        lab.msg(Msg::Command("sql s1:a SELECT 1".parse().unwrap(), Origin::User));
+        lab.msg(Msg::Command("sql s1:a SELECT 1".parse().unwrap(), CommandOrigin::User));
         lab.answer(SqlResult::default());
         if let Some(command) = command {
-            lab.msg(Msg::Command(command.parse().unwrap(), Origin::User));
+            lab.msg(Msg::Command(command.parse().unwrap(), CommandOrigin::User));
         }
         lab.msg(Msg::SessionEnded(name("a"), reported.to_owned()));
         lab.model.shared.journal.entries().next_back().unwrap().text.clone()
@@ -216,7 +216,7 @@ fn a_command_that_hangs_ends_the_lesson() {
         assert!(!lab.script().is_over(), "{:?}", lab.details());
         lab.wait_ms(200);
         let text = format!("`stop s1` has not ended after {seconds} s");
-        assert_eq!((lab.details(), lab.script().stopped_at()), (vec![text.as_str()], Some(0)));
+        assert_eq!((lab.details(), lab.script().fatal_step_index()), (vec![text.as_str()], Some(0)));
     }
     // Each command has its own time.
     let mut lab = Lab::live("[[step]]\ndo = [\"verify\", \"stop s1\"]\nmay_fail = true\nwithin = \"2m\"\n", false);
@@ -232,12 +232,12 @@ fn a_session_ends_with_its_server() {
     let mut lab = Lab::live(SESSION, false);
     let (id, _) = lab.actions.pop().unwrap();
     lab.done(id, Err("the connection ended".into()));
-    assert_eq!(lab.model.shared.sessions[&name("a")].word(), "closed");
+    assert_eq!(lab.model.shared.sessions[&name("a")].state_label(), "closed");
     let mut lab = Lab::live(SESSION, false);
     lab.answer(SqlResult::default());
-    assert_eq!(lab.model.shared.sessions[&name("a")].word(), "idle");
+    assert_eq!(lab.model.shared.sessions[&name("a")].state_label(), "idle");
     lab.msg(Msg::Observed(Observation::Node(name("p"), NodeObservation::State(NodeState::Exited(Some(137))))));
-    assert_eq!(lab.model.shared.sessions[&name("a")].word(), "closed");
+    assert_eq!(lab.model.shared.sessions[&name("a")].state_label(), "closed");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::{Lab, rows};
 
 use replab::keys::{Intent, Key};
-use replab::model::commands::Origin;
+use replab::model::commands::CommandOrigin;
 use replab::model::lab::messages::{Msg, Playback};
 use replab::model::nodes::sql_result::SqlResult;
 
@@ -69,7 +69,7 @@ fn question_hides_results_until_answered() {
 fn the_learners_own_statement_is_shown_like_the_labs() {
     let steps = "[[step]]\ndo = \"sql p SELECT 1\"\nyou = true\n[[step]]\nobserve = \"# One\"\n";
     let mut lab = Lab::live(steps, true);
-    lab.msg(Msg::Command("sql p SELECT 1".parse().unwrap(), Origin::User));
+    lab.msg(Msg::Command("sql p SELECT 1".parse().unwrap(), CommandOrigin::User));
     lab.answer(rows(&["1"]));
     let drawn = picture(&lab.model, &view(), (80, 24));
     assert!(drawn.contains("p: SELECT 1 → 1"), "{drawn}");
@@ -78,7 +78,7 @@ fn the_learners_own_statement_is_shown_like_the_labs() {
 #[test]
 fn sql_window_keeps_the_users_result_while_the_lesson_polls() {
     let mut lab = Lab::live(&format!("[[step]]\nsay = \"Try it\"\n{ITEMS}"), true);
-    lab.msg(Msg::Command("sql p SELECT 'mine'".parse().unwrap(), Origin::User));
+    lab.msg(Msg::Command("sql p SELECT 'mine'".parse().unwrap(), CommandOrigin::User));
     lab.answer(rows(&["my own row"]));
     lab.key(Playback::Next);
     lab.answer(rows(&["the lesson's row"]));

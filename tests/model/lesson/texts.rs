@@ -38,7 +38,7 @@ fn autoplay_times_texts_by_length_and_waits_at_questions() {
     lab.wait_ms(60_000);
     assert_eq!(lab.script().at, 0, "without auto-play a text waits for ever");
     lab.key(Playback::Auto);
-    let (left, whole) = lab.script().autoplay_countdown(lab.model.shared.now).unwrap();
+    let (left, whole) = lab.script().autoplay_left_and_total_ms(lab.model.shared.now).unwrap();
     assert!(left == whole, "what was read before doesn't count: {left} of {whole}");
     let long = until_step(&mut lab, 1);
     let short = until_step(&mut lab, 2);
@@ -49,7 +49,7 @@ fn autoplay_times_texts_by_length_and_waits_at_questions() {
     assert_eq!(until_step(&mut lab, 4).min(1), 1, "the answer is shown for its duration");
     lab.wait_ms(120_000);
     assert!(lab.script().is_over(), "the answer and the last text advance too");
-    assert_eq!(lab.script().score(), (1, 1));
+    assert_eq!(lab.script().correct_and_total_answers(), (1, 1));
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn autoplay_can_change_pace_and_be_stopped() {
         for _ in 0..keys {
             lab.key(Playback::Pace { faster });
         }
-        (lab.script().pace(), until_step(&mut lab, 1))
+        (lab.script().reading_speed_factor(), until_step(&mut lab, 1))
     };
     let (_, usual) = time(true, 0);
     for (faster, keys, pace) in [(true, 2, 2.0), (true, 9, 4.0), (false, 9, 0.5)] {
@@ -148,10 +148,10 @@ fn conditional_text_appears_when_true_and_stays_until_read() {
 #[test]
 fn conditional_text_fails_when_false() {
     let lab = conditional_lesson(false);
-    assert!(lab.script().is_over() && lab.script().tally() == (1, 0), "{:?}", lab.script().results);
+    assert!(lab.script().is_over() && lab.script().passed_and_failed_counts() == (1, 0), "{:?}", lab.script().results);
     let mut lab = Lab::live(&CONDITIONAL_TEXT.replace("= frozen", "= down"), false);
     let (id, _) = lab.actions.pop().unwrap();
     lab.done(id, Ok(OpOutput::Plain));
     lab.wait(15_000);
-    assert!(lab.script().is_over() && lab.script().tally() == (0, 1), "{:?}", lab.script().results);
+    assert!(lab.script().is_over() && lab.script().passed_and_failed_counts() == (0, 1), "{:?}", lab.script().results);
 }

@@ -1,7 +1,7 @@
 //! Actions that the lesson leaves to the learner, and what happens when the learner does something else.
 
 use replab::model::commands::action::Action;
-use replab::model::commands::{Command, Origin, PowerAction};
+use replab::model::commands::{Command, CommandOrigin, PowerAction};
 use replab::model::lab::journal::Tone;
 use replab::model::lab::messages::{Msg, OpOutput, Playback};
 use replab::model::lessons::script::StepProgress;
@@ -25,7 +25,7 @@ say = "Later"
 
 impl Lab {
     fn asked(&mut self, command: &str) {
-        self.msg(Msg::Command(command.parse().unwrap(), Origin::User));
+        self.msg(Msg::Command(command.parse().unwrap(), CommandOrigin::User));
     }
 
     fn is_yours(&self) -> bool {
@@ -52,14 +52,14 @@ impl Lab {
 #[test]
 fn the_text_stays_until_the_learner_has_acted() {
     let mut lab = Lab::live(FREEZE, true);
-    assert_eq!((lab.is_yours(), lab.script().at, lab.script().text_at()), (true, 1, Some(0)));
+    assert_eq!((lab.is_yours(), lab.script().at, lab.script().displayed_text_index()), (true, 1, Some(0)));
     lab.wait(600_000);
     assert!(lab.is_yours() && lab.actions.is_empty(), "the learner has all the time");
     lab.asked("freeze s1");
     assert_eq!(lab.actions.len(), 1, "the lab doesn't do it once more");
     lab.complete_freeze();
     assert_eq!((lab.script().at, lab.script().results[1].ok), (2, true));
-    assert_eq!(lab.script().suspended_by(lab.model.shared.now), None, "this was the lesson's own action");
+    assert_eq!(lab.script().suspending_command(lab.model.shared.now), None, "this was the lesson's own action");
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn unexpected_action_is_reported_with_how_to_undo_it() {
     for part in ["asks for `freeze s1`", "`replay resume s1` undoes yours", "`[` restarts the chapter"] {
         assert!(reported.contains(part), "{reported}");
     }
-    let before = lab.model.shared.journal.written();
+    let before = lab.model.shared.journal.total_entries_written();
     lab.asked("verify");
     assert!(!lab.last().contains("asks for"), "only looking disturbs nothing; {before}");
     lab.asked("freeze s1");
@@ -96,9 +96,9 @@ fn back_from_the_learners_turn_shows_the_previous_text() {
     let steps = format!("[[step]]\nsay = \"First\"\n{FREEZE}");
     let mut lab = Lab::live(&steps, true);
     lab.key(Playback::Next);
-    assert_eq!((lab.is_yours(), lab.script().text_at()), (true, Some(1)));
+    assert_eq!((lab.is_yours(), lab.script().displayed_text_index()), (true, Some(1)));
     lab.key(Playback::Back);
-    assert_eq!(lab.script().text_at(), Some(0));
+    assert_eq!(lab.script().displayed_text_index(), Some(0));
     lab.key(Playback::Next);
     assert_eq!((lab.script().reread, lab.is_yours()), (None, true), "and on again the learner's turn stands");
 }
@@ -124,11 +124,11 @@ fn lesson_resumes_after_a_detour() {
     lab.asked("thaw s1");
     lab.set_state("s1", NodeState::Running);
     lab.wait(5_000);
-    assert_eq!(lab.script().suspended_by(lab.model.shared.now), Some("thaw s1"));
+    assert_eq!(lab.script().suspending_command(lab.model.shared.now), Some("thaw s1"));
     lab.asked("freeze s1");
     lab.frozen("s1");
     lab.wait(5_000);
-    assert_eq!((lab.script().suspended_by(lab.model.shared.now), lab.script().at), (None, 2));
+    assert_eq!((lab.script().suspending_command(lab.model.shared.now), lab.script().at), (None, 2));
     lab.key(Playback::Next);
     assert_eq!(lab.script().at, 3);
 }
@@ -145,7 +145,7 @@ fn space_brings_the_cluster_back_to_the_lesson() {
     lab.key(Playback::Next);
     lab.complete_reset();
     lab.complete_freeze();
-    assert_eq!((lab.script().at, lab.script().suspended_by(lab.model.shared.now)), (2, None));
+    assert_eq!((lab.script().at, lab.script().suspending_command(lab.model.shared.now)), (2, None));
 }
 
 /// What the learner did instead may make the lesson's action harmful: a second promotion creates a second primary.
@@ -178,7 +178,10 @@ fn action_blocked_by_the_learner_waits() {
     lab.frozen("s1");
     lab.done(id, Ok(OpOutput::Plain));
     lab.key(Playback::Next);
-    assert_eq!((lab.script().is_over(), lab.script().suspended_by(lab.model.shared.now)), (false, Some("freeze s1")));
+    assert_eq!(
+        (lab.script().is_over(), lab.script().suspending_command(lab.model.shared.now)),
+        (false, Some("freeze s1"))
+    );
     lab.key(Playback::Next);
     lab.complete_reset();
     assert_eq!(lab.actions.len(), 1, "the lab freezes s1 while advancing");

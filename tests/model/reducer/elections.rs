@@ -24,7 +24,7 @@ fn fenced(effects: &[Effect]) -> Option<NodeName> {
 fn assert_cancelled(lab: &Lab, node: &str) {
     let handover = lab.model.groups[0].handovers.last().unwrap();
     assert!(handover.cancelled && handover.old == Some(name("p")), "{handover:?}");
-    assert_eq!(lab.model.first().primary, Some(name(node)));
+    assert_eq!(lab.model.first_group().primary, Some(name(node)));
 }
 
 /// Whether a failover began because all standbys had lost p.
@@ -46,7 +46,7 @@ fn a_refused_primary_is_fenced_and_the_most_advanced_takes_over() {
     let Action::Failover { node, rule, standbys: followers } = actions(&effects)[0] else { panic!("{effects:?}") };
     assert_eq!((node, followers), (&name("s2"), &vec![name("s1")]));
     assert_eq!(rule.as_ref().unwrap().to_string(), "first 1 (s1)", "the rule comes along without its own name");
-    assert_eq!(lab.model.first().primary, Some(name("p")), "not before it accepts writes");
+    assert_eq!(lab.model.first_group().primary, Some(name("p")), "not before it accepts writes");
     let effects = lab.msg(Msg::Reached(OpId(id), Milestone::Open(name("s2"))));
     assert!(matches!(&effects[0], Effect::Writer(plan) if !plan.paused && plan.target == Some(name("s2"))));
     lab.msg(Msg::FirstAck(name("s2")));
@@ -58,13 +58,13 @@ fn a_refused_primary_is_fenced_and_the_most_advanced_takes_over() {
         followed: vec![name("s1")],
     };
     lab.done(id, Ok(OpOutput::HandedOver(taken)));
-    assert_eq!(lab.model.first().node(&name("s1")).unwrap().upstream, Some(name("s2")));
+    assert_eq!(lab.model.first_group().node(&name("s1")).unwrap().upstream, Some(name("s2")));
     assert!(lab.logged("from the last good probe to the first acknowledged write (detection"));
     assert_eq!(
-        lab.model.first().timelines.iter().map(|t| (t.id, t.parent)).collect::<Vec<_>>(),
+        lab.model.first_group().timelines.iter().map(|t| (t.id, t.parent)).collect::<Vec<_>>(),
         [(1, None), (2, Some(1))]
     );
-    assert_eq!(lab.model.first().unsafe_election, None);
+    assert_eq!(lab.model.first_group().unsafe_election, None);
 }
 
 /// The writer was paused, so no client waited.
@@ -84,7 +84,7 @@ fn a_paused_writer_is_no_outage() {
     lab.wait_ms(10_000);
     lab.command("resume");
     lab.msg(Msg::FirstAck(name("s2")));
-    let split = lab.model.first().handovers.last().unwrap().phase_times();
+    let split = lab.model.first_group().handovers.last().unwrap().phase_times();
     assert_eq!((split.rto_ms, split.first_ack_ms), (None, None));
     assert!(lab.logged("because the writer was paused") && !lab.logged("to the first acknowledged write"));
 }
@@ -186,7 +186,7 @@ fn failed_fault_does_not_start_the_failover_timer() {
     lab.command("kill p");
     lab.done(1, Err("no such process".into()));
     refuses(&mut lab);
-    assert!(!lab.model.first().handovers.last().unwrap().exact);
+    assert!(!lab.model.first_group().handovers.last().unwrap().exact);
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn an_election_with_too_few_answers_waits_and_says_for_whom() {
     assert!(matches!(actions(&effects)[0], Action::PollStandbys { after_ms: 250, .. }), "it asks again");
     assert!(lab.logged("the election waits for s1: only 1 of the 2 required standbys answered"));
     let waiting: replab::model::lessons::condition::Condition = "handover = waiting".parse().unwrap();
-    assert!(waiting.check(lab.model.first()).0);
+    assert!(waiting.holds_with_value(lab.model.first_group()).0);
     lab.command("auto-failover off");
     lab.done(id, Ok(OpOutput::StandbysPolled(vec![answer("s2", 100)])));
     assert!(lab.logged("failed: automatic failover was switched off") && lab.model.shared.ops.is_empty());
@@ -213,7 +213,7 @@ fn an_election_with_too_few_answers_waits_and_says_for_whom() {
     let effects = lab.done(id + 3, Ok(OpOutput::StandbysPolled(vec![answer("s2", 100)])));
     assert!(matches!(actions(&effects)[0], Action::Failover { node, .. } if *node == name("s2")));
     lab.msg(Msg::Reached(OpId(id + 3), Milestone::Open(name("s2"))));
-    assert!(lab.model.first().unsafe_election.is_some());
+    assert!(lab.model.first_group().unsafe_election.is_some());
 }
 
 /// An automatic failover under ANY 1 whose election waits for s1; its operation.
@@ -245,7 +245,9 @@ fn a_primary_that_may_run_is_fenced_once_enough_have_answered() {
     let effects = asked_both(&mut lab, id, 90);
     assert_eq!(fenced(&effects), Some(name("p")));
     assert!(matches!(actions(&effects)[..], [Action::PollStandbys { after_ms: 0, .. }]));
-    assert!(lab.model.first().waiting_election().is_none() && lab.model.first().handovers[0].elected.is_none());
+    assert!(
+        lab.model.first_group().waiting_election().is_none() && lab.model.first_group().handovers[0].elected.is_none()
+    );
     // What p wrote until the fence counts.
     let effects = asked_both(&mut lab, id, 120);
     assert!(matches!(actions(&effects)[..], [Action::Failover { node, .. }] if *node == name("s1")), "{effects:?}");
@@ -300,7 +302,7 @@ fn manual_promotion_ends_a_waiting_election() {
     let effects = asked_both(&mut lab, id, 120);
     assert!(actions(&effects).is_empty(), "{effects:?}");
     assert_cancelled(&lab, "s2");
-    assert!(lab.model.shared.ops.is_empty() && lab.model.first().primary == Some(name("s2")));
+    assert!(lab.model.shared.ops.is_empty() && lab.model.first_group().primary == Some(name("s2")));
     // One that failed leaves the election as it was.
     let (mut lab, id) = waits_for_s1("auto-failover on timeout 3s");
     lab.command("promote s2");
@@ -346,13 +348,16 @@ fn a_loss_may_be_allowed_while_the_election_waits() {
         let effects = asked_s2(&mut lab, id);
         assert!(matches!(actions(&effects)[0], Action::Failover { node, .. } if *node == name("s2")), "{effects:?}");
         lab.msg(Msg::Reached(OpId(id), Milestone::Open(name("s2"))));
-        assert!(lab.model.first().unsafe_election.is_some(), "{allowed}: the guarantee doesn't cover what is lost");
+        assert!(
+            lab.model.first_group().unsafe_election.is_some(),
+            "{allowed}: the guarantee doesn't cover what is lost"
+        );
     }
     // If no standby answers at all, there is no candidate.
     let mut lab = watched("ANY 1 (s1, s2)", "auto-failover on timeout 3s");
     refuses(&mut lab);
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::StandbysPolled(vec![])));
-    assert_eq!(lab.model.first().waiting_election().unwrap().waits_for, ["s1", "s2"]);
+    assert_eq!(lab.model.first_group().waiting_election().unwrap().waits_for, ["s1", "s2"]);
     assert!(!lab.logged("continues without them"));
 }
 
@@ -369,7 +374,7 @@ fn primary_returning_during_the_election_stays_primary() {
     assert!(actions(&effects).is_empty(), "{effects:?}");
     assert_cancelled(&lab, "p");
     lab.done(id + 1, Ok(OpOutput::Plain));
-    assert!(lab.model.shared.ops.is_empty() && lab.model.first().primary == Some(name("p")));
+    assert!(lab.model.shared.ops.is_empty() && lab.model.first_group().primary == Some(name("p")));
     // A last refusal in flight is nothing new; that it dies again is.
     assert!(actions(&refuses(&mut lab)).is_empty());
     lab.msg(Msg::Probed(name("p"), Probe::Answered { role: Role::Primary, wal: Lsn(100), streams: true }));

@@ -49,7 +49,7 @@ fn faults_of_links_add_up_before_the_first_is_done() {
     assert_eq!(last_faults(&lab.command("cut p | s1 s2")), "client–p 1MB/s, p–s1 cut, p–s2 cut");
     lab.command("remove s2");
     lab.done(9, Ok(OpOutput::Plain));
-    assert_eq!(lab.model.first().faults().len(), 2, "{:?}", lab.model.first().faults());
+    assert_eq!(lab.model.first_group().faults().len(), 2, "{:?}", lab.model.first_group().faults());
     lab.command("reset");
     lab.done(10, Ok(brought_up([7])));
     assert!(lab.model.shared.links.is_healthy());
@@ -59,11 +59,15 @@ fn faults_of_links_add_up_before_the_first_is_done() {
 fn an_isolated_node_is_one_fault() {
     let mut lab = Lab::with(None);
     lab.command("isolate s1");
-    assert!(matches!(lab.model.first().faults()[..], [Fault::Isolated(_)]), "{:?}", lab.model.first().faults());
+    assert!(
+        matches!(lab.model.first_group().faults()[..], [Fault::Isolated(_)]),
+        "{:?}",
+        lab.model.first_group().faults()
+    );
     lab.command("slow p s1 80ms");
-    assert_eq!(lab.model.first().faults().len(), 2);
+    assert_eq!(lab.model.first_group().faults().len(), 2);
     lab.command("heal client s1");
-    assert!(!lab.model.first().faults().iter().any(|f| matches!(f, Fault::Isolated(_))));
+    assert!(!lab.model.first_group().faults().iter().any(|f| matches!(f, Fault::Isolated(_))));
 }
 
 /// The lab knows the delays it injected: a reply that is late because of them isn't missing.
@@ -77,7 +81,7 @@ fn slow_is_not_silent() {
         sample.senders[0].reply_age_us = Some(1_100_000);
         lab.observe("p", sample);
         assert_eq!(
-            matches!(lab.model.first().replication_status()[0].link, LinkStatus::LastKnown { .. }),
+            matches!(lab.model.first_group().replication_status()[0].link, LinkStatus::LastKnown { .. }),
             silent,
             "{command}"
         );
@@ -166,11 +170,11 @@ fn a_fault_may_come_before_its_link() {
         lab.done(id.0, Ok(OpOutput::Plain));
         let words = lab.last_message();
         assert!(
-            words.contains("has no connection now") && words.contains(&format!("it is {fault}")),
+            words.contains("has no connection now") && words.contains(&format!("will be {fault}")),
             "{text}: {words}"
         );
-        assert_eq!(lab.model.first().faults().len(), 1, "{text}");
+        assert_eq!(lab.model.first_group().faults().len(), 1, "{text}");
         lab.command("heal s1 s2");
-        assert!(lab.model.first().faults().is_empty(), "{text}");
+        assert!(lab.model.first_group().faults().is_empty(), "{text}");
     }
 }

@@ -20,7 +20,7 @@ fn guarantee_needs_the_rule_before_and_after() {
         lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
         let after = if change_between { "" } else { rule };
         lab.observe("p", primary(after, &[("s1", "sync", 100), ("s2", "async", 100)], 0));
-        replab::model::work::ledger::count(&lab.model.first().ledger.guaranteed)
+        replab::model::work::ledger::count(&lab.model.first_group().ledger.guaranteed)
     };
     assert_eq!((run(false), run(true)), (10, 0));
 }
@@ -48,6 +48,6 @@ fn losing_a_guaranteed_write_fails_the_verdict() {
     };
     let nodes = [(name("s1"), rows(8)), (name("s2"), rows(9)), (name("p"), NodeReading::Unreadable("down".into()))];
     lab.done(4, Ok(OpOutput::Verified(ClusterReading { nodes: nodes.into(), ..ClusterReading::default() })));
-    let v = lab.model.first().verification.clone().unwrap();
+    let v = lab.model.first_group().verification.clone().unwrap();
     assert_eq!((v.lost, v.stranded, v.verdict.word()), (2, 1, "broken"));
 }

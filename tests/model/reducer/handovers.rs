@@ -45,7 +45,7 @@ fn guarantee_ends_when_the_second_primary_is_lost_at_once() {
         lab.observe("p", primary(rule, &BOTH, 0));
         writes(&mut lab, 1, 10);
         lab.observe("p", primary(rule, &BOTH, 0));
-        assert_eq!(replab::model::work::ledger::count(&lab.model.first().ledger.guaranteed), 10);
+        assert_eq!(replab::model::work::ledger::count(&lab.model.first_group().ledger.guaranteed), 10);
         lab.command("kill p");
         lab.done(1, Ok(OpOutput::Plain));
         taken_over(&mut lab, "s1");
@@ -62,7 +62,7 @@ fn guarantee_ends_when_the_second_primary_is_lost_at_once() {
         } else {
             "the rule didn't guarantee the missing writes, because the rule had just changed"
         };
-        assert_eq!(lab.model.first().verification.as_ref().unwrap().findings(), [why]);
+        assert_eq!(lab.model.first_group().verification.as_ref().unwrap().findings(), [why]);
     }
 }
 
@@ -94,7 +94,7 @@ fn s1_takes_over_in_doubt(lab: &mut Lab, method: &str) {
             lab.done(id, Ok(OpOutput::HandedOver(taken)));
         }
     }
-    assert_eq!(lab.model.first().primary, Some(name("s1")), "{method}\n{}", lab.last_message());
+    assert_eq!(lab.model.first_group().primary, Some(name("s1")), "{method}\n{}", lab.last_message());
 }
 
 /// s1 is sampled twice, and has its own rule.
@@ -124,7 +124,7 @@ fn unsafe_election_voids_only_earlier_guarantees() {
         s1_takes_over_in_doubt(&mut lab, command);
         let sound = format!("the rule didn't guarantee the missing writes, because {why}");
         assert_eq!(verdict(&mut lab, "s1", &[(1, 8)]), "sound", "{command}");
-        let report = replab::report::Report::of(lab.model.first());
+        let report = replab::report::Report::from_group(lab.model.first_group());
         assert_eq!((report.writes.lost, &report.findings), (4, &vec![sound.clone()]), "{command}");
         assert!(
             lab.last_message().starts_with("4 acknowledged writes are ")
@@ -144,12 +144,16 @@ fn unsafe_election_voids_only_earlier_guarantees() {
         lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
         taken_over(&mut lab, "s2");
         assert_eq!(verdict(&mut lab, "s2", &[(1, 8), (13, 18)]), "broken", "{command}");
-        let findings = lab.model.first().verification.clone().unwrap().findings();
+        let findings = lab.model.first_group().verification.clone().unwrap().findings();
         assert_eq!(findings, ["2 lost writes were guaranteed by the synchronous rule"], "{command}");
         assert_eq!(verdict(&mut lab, "s2", &[(1, 8), (13, 20)]), "sound", "{command}");
-        assert_eq!(lab.model.first().verification.clone().unwrap().why_not_guaranteed(), Some(sound), "{command}");
+        assert_eq!(
+            lab.model.first_group().verification.clone().unwrap().why_not_guaranteed(),
+            Some(sound),
+            "{command}"
+        );
         // It stays on record until the next reset.
-        assert_eq!(lab.model.first().unsafe_election.as_deref(), Some(why));
+        assert_eq!(lab.model.first_group().unsafe_election.as_deref(), Some(why));
     }
 }
 
@@ -193,7 +197,7 @@ fn rewound(lab: &mut Lab, node: &str) {
     let how = Rejoined {
         method: RejoinedBy::Rewound,
         fallback_reason: None,
-        source: lab.model.first().primary.clone().unwrap(),
+        source: lab.model.first_group().primary.clone().unwrap(),
         fork: None,
         end: None,
         only: Err("not counted".into()),
@@ -217,13 +221,13 @@ fn writes_discarded_by_rejoin_are_no_longer_stranded() {
         );
         lab
     };
-    let words = |lab: &Lab| lab.model.first().verification.as_ref().unwrap().describe_losses();
+    let words = |lab: &Lab| lab.model.first_group().verification.as_ref().unwrap().describe_losses();
     let s1 = ("s1", present(&[(1, 7)]));
     let mut lab = evaluated(&[s1.clone(), ("s2", present(&[(1, 8)])), ("p", present(&[(1, 10)]))]);
     assert_eq!(words(&lab), "3 acknowledged writes are stranded: on p and s2, not on s1");
     rewound(&mut lab, "p");
     assert_eq!(words(&lab), "2 acknowledged writes are lost; 1 is stranded: on s2, not on s1");
-    let report = replab::report::Report::of(lab.model.first());
+    let report = replab::report::Report::from_group(lab.model.first_group());
     assert_eq!((report.writes.lost, report.writes.stranded), (3, 1));
     lab.command("remove s2");
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
@@ -240,7 +244,7 @@ fn writes_discarded_by_rejoin_are_no_longer_stranded() {
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
     taken_over(&mut lab, "s1");
     rewound(&mut lab, "p");
-    assert_eq!(lab.model.first().verification, None);
+    assert_eq!(lab.model.first_group().verification, None);
 }
 
 /// Nodes rejoin the same primary independently. Meanwhile they can't be started, and no node can be promoted.
@@ -271,9 +275,9 @@ fn several_nodes_rejoin_concurrently() {
     lab.msg(Msg::Observed(Observation::Node(name("s2"), NodeObservation::State(NodeState::Running))));
     lab.command("promote s2");
     assert!(lab.last_message().contains("`rejoin s2` is in progress"), "{}", lab.last_message());
-    let before = lab.model.shared.journal.written();
+    let before = lab.model.shared.journal.total_entries_written();
     lab.command("heal");
-    let reported: Vec<_> = lab.model.shared.journal.since(before).map(|e| e.text.clone()).collect();
+    let reported: Vec<_> = lab.model.shared.journal.entries_since(before).map(|e| e.text.clone()).collect();
     assert_eq!((lab.model.shared.ops.len(), reported.len()), (2, 1), "heal leaves them to their return: {reported:?}");
     // A start is a return as well.
     let mut lab = Lab::with(None);
@@ -288,9 +292,9 @@ fn several_nodes_rejoin_concurrently() {
 #[test]
 fn chaos_heals_first_then_rejoins_missing_nodes() {
     use replab::chaos::repair;
-    let next = |lab: &Lab, still| repair::next(lab.model.first(), still).map(|c| c.to_string());
+    let next = |lab: &Lab, still| repair::next_repair_command(lab.model.first_group(), still).map(|c| c.to_string());
     let mut lab = Lab::with(None);
-    let whole = |lab: &Lab, since| repair::check_healthy(lab.model.first(), Stamp(since));
+    let whole = |lab: &Lab, since| repair::check_healthy(lab.model.first_group(), Stamp(since));
     assert_eq!((next(&lab, 9_000), whole(&lab, 0)), (None, Ok(())));
     assert!(whole(&lab, lab.at + 1).unwrap_err().contains("not been sampled"), "what was seen before proves nothing");
     lab.command("freeze s1");

@@ -29,12 +29,12 @@ fn rejoined(lab: &mut Lab, node: &str, source: &str, route: RejoinedBy) {
 }
 
 fn line(lab: &Lab, node: &str) -> String {
-    let eras = lab.model.first().history_of(lab.model.first().node(&name(node)).unwrap());
+    let eras = lab.model.first_group().history_of(lab.model.first_group().node(&name(node)).unwrap());
     eras.iter().map(|era| format!("{} of {}", era.id, era.by)).collect::<Vec<_>>().join(", ")
 }
 
 fn diverged(lab: &Lab, node: &str) -> bool {
-    lab.model.first().has_diverged(lab.model.first().node(&name(node)).unwrap())
+    lab.model.first_group().has_diverged_from_primary(lab.model.first_group().node(&name(node)).unwrap())
 }
 
 /// p is dead, s1 and s2 are promoted at the same LSN; `c` was added below s1 before.
@@ -110,7 +110,7 @@ fn a_cascade_goes_with_its_upstream_and_no_further() {
     assert!(diverged(&lab, "c"));
     assert!(histories(&lab.command("rejoin c")).divergence(2, 2).is_err());
     // Its position in another history's WAL is meaningless.
-    assert!(lab.model.first().ahead_of(&name("s2")).is_empty());
+    assert!(lab.model.first_group().nodes_ahead_with_lead_bytes(&name("s2")).is_empty());
 }
 
 /// A standby repointed outside the lab to another primary may stream indefinitely without being a copy of ours.
@@ -130,7 +130,10 @@ fn standby_streaming_another_history_is_diverged() {
         .filter(|e| e.text.starts_with("c has diverged from s1: timeline 2 of s1 and"));
     assert_eq!(text.count(), 1);
     assert!(!lab.logged("c can't follow"));
-    assert_eq!(lab.model.first().standby_status(lab.model.first().node(&name("c")).unwrap()).link, LinkStatus::Forked);
+    assert_eq!(
+        lab.model.first_group().standby_status(lab.model.first_group().node(&name("c")).unwrap()).link,
+        LinkStatus::Forked
+    );
 }
 
 #[test]
@@ -180,7 +183,7 @@ fn a_switchover_right_after_a_failover_is_one_line() {
         (line(&lab, "s2"), line(&lab, "s1")),
         ("1 of p, 2 of s1, 3 of s2".to_owned(), "1 of p, 2 of s1, 3 of s2".to_owned())
     );
-    assert_eq!(lab.model.first().timelines.len(), 3);
+    assert_eq!(lab.model.first_group().timelines.len(), 3);
     assert_eq!(histories(&lab.command("rejoin p")).divergence(1, 3), Ok(Divergence::SourceSwitched(Some(Lsn(100)))));
 }
 
@@ -195,14 +198,14 @@ fn one_node_may_start_two_histories_with_one_id() {
     lab.observe("a", on(2, standby(100)));
     lab.command("fence s1");
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
-    assert_eq!(lab.model.first().primary, Some(name("p")));
+    assert_eq!(lab.model.first_group().primary, Some(name("p")));
     rejoined(&mut lab, "s1", "p", RejoinedBy::Rewound);
     assert_eq!(line(&lab, "s1"), "1 of p");
     lab.observe("s1", standby(100));
     promote(&mut lab, "s1", 2);
-    assert_eq!((line(&lab, "s1"), lab.model.first().timelines.len()), ("1 of p, 2 of s1".to_owned(), 3));
+    assert_eq!((line(&lab, "s1"), lab.model.first_group().timelines.len()), ("1 of p, 2 of s1".to_owned(), 3));
     assert!(diverged(&lab, "a"), "a is of the first");
-    let why = lab.model.first().pair(&name("a"), &name("s1")).id_collision().unwrap();
+    let why = lab.model.first_group().history_pair(&name("a"), &name("s1")).describe_timeline_id_clash().unwrap();
     assert!(why.starts_with("timeline 2 of s1 and timeline 2 of s1 begun later are two histories"), "{why}");
 }
 
@@ -232,7 +235,7 @@ fn restart_keeps_histories_and_reset_clears_them() {
     lab.command("start s1");
     lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
     lab.observe("s1", on(2, primary("", &[], 0)));
-    assert_eq!((line(&lab, "s1"), lab.model.first().timelines.len()), ("1 of p, 2 of s1".to_owned(), 3));
+    assert_eq!((line(&lab, "s1"), lab.model.first_group().timelines.len()), ("1 of p, 2 of s1".to_owned(), 3));
     lab.command("reset");
     lab.done(lab.model.shared.next_op - 1, Ok(brought_up([8])));
     assert_eq!((line(&lab, "s1"), line(&lab, "s2")), ("1 of p".to_owned(), "1 of p".to_owned()));
@@ -265,8 +268,11 @@ fn promotion_right_after_repointing_continues_that_history() {
     lab.observe("s2", on(3, primary("", &[], 0)));
     assert_eq!(line(&lab, "s2"), all);
     lab.done(lab.model.shared.next_op - 1, Ok(promoted()));
-    assert_eq!((line(&lab, "s2"), lab.model.first().timelines.len()), (all.to_owned(), 3));
-    assert_eq!((lab.model.first().timelines[2].parent, lab.model.first().timelines[2].fork), (Some(2), Some(Lsn(200))));
+    assert_eq!((line(&lab, "s2"), lab.model.first_group().timelines.len()), (all.to_owned(), 3));
+    assert_eq!(
+        (lab.model.first_group().timelines[2].parent, lab.model.first_group().timelines[2].fork),
+        (Some(2), Some(Lsn(200)))
+    );
     // One that could not follow stayed where it was, whatever number comes next.
     let mut lab = repointed_to_s1();
     let text = "new timeline 2 forked off current database system timeline 1 before current recovery point 0/1";

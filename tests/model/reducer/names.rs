@@ -19,14 +19,14 @@ fn a_rule_that_names_the_primary_counts_without_it() {
     assert!(!lab.logged("never connects") && !lab.logged("no standby is called p"));
     let lab = with_rule("ANY 1 (p, s1, s2)");
     assert_eq!(
-        lab.model.first().describe_rule(),
+        lab.model.first_group().describe_rule(),
         "A commit returns when any 1 of s1, s2 has flushed it. If 2 standbys fail, commits wait. The rule \
          names p too. A server is not its own standby, so p never counts."
     );
     let lab = with_rule("FIRST 1 (p)");
     assert!(
         lab.model
-            .first()
+            .first_group()
             .describe_rule()
             .starts_with("The rule asks for 1 standby but lists none: no commit can ever return.")
     );
@@ -37,7 +37,7 @@ fn commits_wait_for_no_primary() {
     let rule = "ANY 2 (p, s1, s2)";
     let mut lab = with_rule(rule);
     lab.observe("p", primary(rule, &[("s1", "quorum", 100)], 3));
-    assert_eq!(lab.model.first().required_standbys().describe(), "s2");
+    assert_eq!(lab.model.first_group().required_standbys().describe(), "s2");
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn an_election_needs_no_answer_of_the_primary_that_is_gone() {
     let effects = lab.done(2, Ok(OpOutput::StandbysPolled(vec![answer("s1", 90), answer("s2", 100)])));
     let Action::Failover { node, rule, .. } = actions(&effects)[0] else { panic!("{effects:?}") };
     assert_eq!((node, rule.as_ref().map(ToString::to_string)), (&name("s2"), Some("any 1 (p, s1)".to_owned())));
-    assert_eq!(lab.model.first().handovers[0].loss_risk, None);
+    assert_eq!(lab.model.first_group().handovers[0].loss_risk, None);
     let mut lab = dead();
     lab.done(2, Ok(OpOutput::StandbysPolled(vec![answer("s2", 100)])));
     assert!(lab.logged("only 1 of the 2 required standbys answered. s1 is missing"));
@@ -109,7 +109,7 @@ const SLOTS: &[(&str, Option<i32>, bool)] = &[("s1", Some(11), false), ("s2", So
 /// Acknowledges writes between two samples of this primary. Returns how many are guaranteed.
 fn guaranteed_between(lab: &mut Lab, samples: [Sample; 2], first: u64) -> u64 {
     let [before, after] = samples;
-    let guaranteed = |lab: &Lab| replab::model::work::ledger::count(&lab.model.first().ledger.guaranteed);
+    let guaranteed = |lab: &Lab| replab::model::work::ledger::count(&lab.model.first_group().ledger.guaranteed);
     lab.observe("p", before);
     let had = guaranteed(lab);
     let range = IdRange { client: 1, first, last: first + 9 };
@@ -130,16 +130,22 @@ fn writes_a_namesake_may_have_confirmed_are_not_guaranteed() {
     assert_eq!(guaranteed_between(&mut lab, [both(), three()], 11), 0, "it came in between");
     let text = "Another connection to p is called S1 too, and PostgreSQL counts both. Which of them confirmed a commit isn't known. The \
                 rule doesn't guarantee such commits.";
-    assert!(lab.model.first().describe_rule().ends_with(text), "{}", lab.model.first().describe_rule());
+    assert!(lab.model.first_group().describe_rule().ends_with(text), "{}", lab.model.first_group().describe_rule());
     assert_eq!(guaranteed_between(&mut lab, [three(), both()], 21), 0, "and went");
     assert_eq!(lab.model.shared.journal.entries().filter(|e| e.text == text).count(), 1);
     assert!(lab.logged("only standbys of the lab count for the rule of p again"));
     assert_eq!(guaranteed_between(&mut lab, [both(), both()], 31), 10);
     // The metrics of s1 are its own all the while.
     lab.observe("p", three());
-    let status = lab.model.first().standby_status(lab.model.first().node(&name("s1")).unwrap());
+    let status = lab.model.first_group().standby_status(lab.model.first_group().node(&name("s1")).unwrap());
     assert_eq!(
-        (status.stages[3], lab.model.first().namesakes(lab.model.first().node(&name("s1")).unwrap()).len()),
+        (
+            status.stages[3],
+            lab.model
+                .first_group()
+                .other_senders_with_same_name(lab.model.first_group().node(&name("s1")).unwrap())
+                .len()
+        ),
         (Some(Lsn(60)), 1)
     );
 }
@@ -159,11 +165,11 @@ fn matching_name_alone_does_not_identify_the_standby() {
         lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::State(NodeState::Exited(Some(0))))));
         assert_eq!(guaranteed_between(&mut lab, [sample(), sample()], 1), 0, "{slots:?}");
         assert_eq!(
-            lab.model.first().standby_status(lab.model.first().node(&name("s1")).unwrap()).link,
+            lab.model.first_group().standby_status(lab.model.first_group().node(&name("s1")).unwrap()).link,
             LinkStatus::Disconnected,
             "{slots:?}"
         );
-        let words = lab.model.first().describe_rule();
+        let words = lab.model.first_group().describe_rule();
         assert!(
             words.contains("A connection to p is called s1 and isn't the standby s1, but PostgreSQL counts it."),
             "{words}"
@@ -181,7 +187,7 @@ fn standby_is_ambiguous_without_a_slot() {
     assert!(lab.logged(
         "Several connections to p are called s1, and PostgreSQL counts all. Which of them is the standby s1 isn't known"
     ));
-    let status = lab.model.first().standby_status(lab.model.first().node(&name("s1")).unwrap());
+    let status = lab.model.first_group().standby_status(lab.model.first_group().node(&name("s1")).unwrap());
     assert_eq!(status.link, LinkStatus::Connected("streaming".into()), "self-reported");
     assert_eq!((status.stages[0], status.sync_state), (None, None));
 }
@@ -217,8 +223,8 @@ fn all_frozen(rule: &str, senders: &[(&str, i32, &str)]) -> Lab {
 
 /// The reported commit status: its text, the standbys needed, and whether commits are blocked.
 fn commit_status(lab: &Lab) -> (String, String, bool) {
-    let needs = lab.model.first().required_standbys();
-    (lab.model.first().describe_rule(), needs.describe(), needs.blocked)
+    let needs = lab.model.first_group().required_standbys();
+    (lab.model.first_group().describe_rule(), needs.describe(), needs.blocked)
 }
 
 /// PostgreSQL counts connections: a namesake's confirmation releases commits even if the standby is silent.
@@ -368,9 +374,9 @@ fn stale_connection_behind_a_cut_belongs_to_the_standby() {
     lab.observe("s1", Sample { senders: below.senders, slots: below.slots, ..standby(100) });
     lab.observe("p", fed("ANY 1 (s2)", &[("s1", 11, "async", 100), ("s2", 12, "quorum", 100)], SLOTS));
     assert!(
-        !lab.model.first().describe_rule().contains("isn't the standby s2"),
+        !lab.model.first_group().describe_rule().contains("isn't the standby s2"),
         "{}",
-        lab.model.first().describe_rule()
+        lab.model.first_group().describe_rule()
     );
 }
 
@@ -392,7 +398,7 @@ fn report_of_a_frozen_or_cut_off_standby_is_stale() {
             lab.done(1, Ok(OpOutput::Plain));
         }
         lab.wait_ms(2_000);
-        lab.model.first().standby_status(lab.model.first().node(&name("s1")).unwrap()).link
+        lab.model.first_group().standby_status(lab.model.first_group().node(&name("s1")).unwrap()).link
     };
     let streams = LinkStatus::Connected("streaming".into());
     assert_eq!(link("", 10, [10, 9_000]), streams);

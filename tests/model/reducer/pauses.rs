@@ -36,12 +36,12 @@ fn raises(effects: &[Effect]) -> bool {
 fn pause_without_a_low_setting_is_manual() {
     let mut lab = Lab::with(None);
     observe(&mut lab, 150, 150, true);
-    assert!(lab.model.first().faults().is_empty(), "PostgreSQL's own line in the log may not have arrived yet");
+    assert!(lab.model.first_group().faults().is_empty(), "PostgreSQL's own line in the log may not have arrived yet");
     observe(&mut lab, 150, 150, true);
-    assert_eq!(lab.model.first().faults(), [Fault::ReplayPaused(name("s1"))]);
+    assert_eq!(lab.model.first_group().faults(), [Fault::ReplayPaused(name("s1"))]);
     // p has more now; what s1 has not replayed pauses nothing.
     observe(&mut lab, 300, 150, true);
-    assert_eq!(lab.model.first().faults(), [Fault::ReplayPaused(name("s1"))]);
+    assert_eq!(lab.model.first_group().faults(), [Fault::ReplayPaused(name("s1"))]);
     assert!(raises(&lab.command("heal")), "resumed, it would stop again");
 }
 
@@ -50,21 +50,25 @@ fn automatic_pause_is_detected_from_log_or_settings() {
     let mut lab = Lab::with(None);
     observe(&mut lab, 150, 150, true);
     logged(&mut lab, "WARNING", "hot standby is not possible because of insufficient parameter settings");
-    assert_eq!(lab.model.first().faults(), [stopped()]);
+    assert_eq!(lab.model.first_group().faults(), [stopped()]);
     assert!(lab.logged("s1 has stopped replaying: max_connections 150 < 300 on p. PostgreSQL paused it"));
     assert!(lab.command("replay resume s1").is_empty() && lab.last_message().contains("resumed, it would shut down"));
     assert!(lab.command("promote s1").is_empty() && lab.last_message().contains("`raise s1` first"));
     assert!(raises(&lab.command("heal")));
     observe(&mut lab, 300, 300, false);
     assert!(
-        lab.model.first().faults().is_empty()
-            && lab.model.first().shortfalls(lab.model.first().node(&name("s1")).unwrap()).is_empty()
+        lab.model.first_group().faults().is_empty()
+            && lab
+                .model
+                .first_group()
+                .setting_shortfalls(lab.model.first_group().node(&name("s1")).unwrap())
+                .is_empty()
     );
 
     let mut lab = Lab::with(None);
     observe(&mut lab, 150, 150, false);
     observe(&mut lab, 300, 150, true);
-    assert_eq!(lab.model.first().faults(), [stopped()]);
+    assert_eq!(lab.model.first_group().faults(), [stopped()]);
 }
 
 #[test]
@@ -107,7 +111,7 @@ fn low_setting_is_reported_with_the_server_that_had_more() {
     logged(&mut lab, "WARNING", "hot standby is not possible because of insufficient parameter settings");
     assert!(lab.logged("s1 has stopped replaying: max_connections 150 < 300 on p."), "{}", lab.last_message());
     lab.observe("s1", limited(Sample { timeline: 2, ..standby(100) }, 150, true));
-    assert_eq!(lab.model.first().faults(), [Fault::Down(name("p")), stopped()]);
+    assert_eq!(lab.model.first_group().faults(), [Fault::Down(name("p")), stopped()]);
 
     // Logged while p was the primary, and still reported afterwards.
     let mut lab = Lab::with(None);
@@ -120,7 +124,7 @@ fn low_setting_is_reported_with_the_server_that_had_more() {
     lab.observe("s2", limited(Sample { timeline: 2, ..primary("", &[], 0) }, 150, false));
     lab.command("follow s1 s2");
     lab.done(3, Ok(OpOutput::Plain));
-    assert_eq!(lab.model.first().faults(), [Fault::Down(name("p")), stopped()]);
+    assert_eq!(lab.model.first_group().faults(), [Fault::Down(name("p")), stopped()]);
 }
 
 /// p starts with a higher value than s1, and its first sample is late, so the cause of the pause is still unknown.
@@ -135,8 +139,8 @@ fn pause_during_primary_startup_is_not_yet_attributed() {
     lab.done(2, Ok(OpOutput::Plain));
     for _ in 0..3 {
         lab.observe("s1", limited(standby(100), 150, true));
-        assert_eq!(lab.model.first().faults(), []);
+        assert_eq!(lab.model.first_group().faults(), []);
     }
     observe(&mut lab, 300, 150, true);
-    assert_eq!(lab.model.first().faults(), [stopped()]);
+    assert_eq!(lab.model.first_group().faults(), [stopped()]);
 }

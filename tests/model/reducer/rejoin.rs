@@ -24,18 +24,18 @@ fn foreign_system_identifier_aborts_the_run() {
     lab.observe("x", Sample { system_identifier: 9, ..primary("", &[], 0) });
     lab.done(1, Ok(OpOutput::Plain));
     lab.observe("x", Sample { system_identifier: 9, ..primary("", &[], 0) });
-    assert_eq!((text(&lab), Report::of(lab.model.first()).error), (0, None));
+    assert_eq!((text(&lab), Report::from_group(lab.model.first_group()).error), (0, None));
     for _ in 0..2 {
         lab.observe("s1", other.clone());
     }
-    let report = Report::of(lab.model.first());
+    let report = Report::from_group(lab.model.first_group());
     assert_eq!(text(&lab), 1, "{}", lab.last_message());
     assert!(report.error.is_some_and(|why| why.starts_with("s1 is another cluster now")));
     // With a reset everything is new, and what is still seen of the old nodes says nothing.
     lab.command("reset");
     lab.observe("s2", other);
     lab.done(2, Ok(brought_up([7])));
-    assert_eq!((text(&lab), Report::of(lab.model.first()).error), (1, None));
+    assert_eq!((text(&lab), Report::from_group(lab.model.first_group()).error), (1, None));
 }
 
 /// Where none of the writer's rows is on its own branch, there may still be others: the sentence doesn't say that nothing was there.
@@ -135,7 +135,7 @@ fn stranded_writes_are_reported_before_rejoin_completes() {
     let only = WriteIds::from([(1, [(5, 9)].into_iter().collect())]);
     lab.msg(Msg::Reached(OpId(3), Milestone::Counted(only)));
     assert_eq!(lab.last_message(), "5 rows of the writer are only on p: stranded (1: 5-9), 4 of them acknowledged");
-    assert!(!lab.model.shared.ops.is_empty() && lab.model.first().rejoins.is_empty(), "it is still rejoining");
+    assert!(!lab.model.shared.ops.is_empty() && lab.model.first_group().rejoins.is_empty(), "it is still rejoining");
     let one: WriteIds = [(1, [(7, 7)].into_iter().collect())].into();
     let (route, source, only) = (RejoinedBy::Rewound, name("s1"), Ok(one.clone()));
     lab.done(
@@ -234,7 +234,10 @@ fn caught_up_standby_is_not_called_lagging() {
         for (node, step) in [("s1", 0), ("s2", 10)] {
             lab.observe(node, standby(wal + step));
             assert_eq!(
-                (lab.model.first().ahead_of(&name("s1")), lab.model.first().ahead_of(&name("s2"))),
+                (
+                    lab.model.first_group().nodes_ahead_with_lead_bytes(&name("s1")),
+                    lab.model.first_group().nodes_ahead_with_lead_bytes(&name("s2"))
+                ),
                 (vec![], vec![]),
                 "{wal}"
             );

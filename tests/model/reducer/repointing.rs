@@ -61,7 +61,7 @@ fn standby_absent_at_failover_is_repointed_on_return() {
     lab.msg(Msg::Observed(Observation::Node(name("s2"), NodeObservation::State(NodeState::Running))));
     lab.observe("s2", standby(90));
     assert_eq!(follows(&lab.msg(Msg::Tick)), [""; 0]);
-    assert!(lab.model.first().late_standbys.is_empty());
+    assert!(lab.model.first_group().late_standbys.is_empty());
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn two_promotions_off_one_timeline_are_two_timelines() {
     lab.observe("p", standby(100));
     lab.observe("p", Sample { timeline: 3, ..primary("", &[], 0) });
     let timelines = |t: &replab::model::failover::handover::Timeline| (t.id, t.parent, t.fork, t.node.to_string());
-    let all: Vec<_> = lab.model.first().timelines.iter().map(timelines).collect();
+    let all: Vec<_> = lab.model.first_group().timelines.iter().map(timelines).collect();
     let of = |id, parent, fork: Option<u64>, node: &str| (id, parent, fork.map(Lsn), node.to_owned());
     let (first, s1, s2) = (of(1, None, None, "p"), of(2, Some(1), Some(90), "s1"), of(2, Some(1), Some(100), "s2"));
     assert_eq!(all, [first, s1, s2, of(3, Some(1), None, "p")]);
@@ -86,7 +86,7 @@ fn two_promotions_off_one_timeline_are_two_timelines() {
 #[test]
 fn split_brain_is_flagged_with_the_cost_of_each_choice() {
     let mut lab = Lab::with(None);
-    assert_eq!(lab.model.first().describe_split_brain(), None);
+    assert_eq!(lab.model.first_group().describe_split_brain(), None);
     lab.command("target p");
     lab.command("promote s1");
     let id = lab.model.shared.next_op - 1;
@@ -96,7 +96,7 @@ fn split_brain_is_flagged_with_the_cost_of_each_choice() {
     let text =
         lab.model.shared.journal.entries().filter(|e| e.text.contains("p is a primary too, alongside s1")).count();
     assert_eq!(text, 1, "once");
-    assert!(lab.model.first().describe_split_brain().unwrap().contains("The writer writes to p."));
+    assert!(lab.model.first_group().describe_split_brain().unwrap().contains("The writer writes to p."));
     lab.command("rejoin s1");
     assert!(lab.last_message().contains("s1 is the lab's primary, and p is a primary too"), "{}", lab.last_message());
     assert!(lab.last_message().contains("to keep p, `fence s1` first"), "{}", lab.last_message());
@@ -106,7 +106,7 @@ fn split_brain_is_flagged_with_the_cost_of_each_choice() {
         lab.last_message(),
         "rejoin p: p runs as a primary alongside s1 and may still acknowledge writes; `fence p` first, then `rejoin p`"
     );
-    let next = replab::chaos::repair::next(lab.model.first(), 0).map(|c| c.to_string());
+    let next = replab::chaos::repair::next_repair_command(lab.model.first_group(), 0).map(|c| c.to_string());
     assert_eq!(next.as_deref(), Some("fence p"), "chaos does so, too");
     let range = |first, last| IdRange { client: 1, first, last };
     lab.msg(Msg::Tried(vec![range(1, 20)]));
@@ -130,7 +130,7 @@ fn split_brain_is_flagged_with_the_cost_of_each_choice() {
     );
     for condition in ["only_on(p) = 5", "lost_if_it_loses(s1) = 5", "lost = 5"] {
         let condition: replab::model::lessons::condition::Condition = condition.parse().unwrap();
-        assert!(condition.check(lab.model.first()).0, "{condition}");
+        assert!(condition.holds_with_value(lab.model.first_group()).0, "{condition}");
     }
 }
 
@@ -143,12 +143,15 @@ fn a_former_primary_is_no_rival_before_it_has_answered() {
     lab.done(1, Ok(OpOutput::Plain));
     taken_over(&mut lab, "s1");
     lab.msg(state(NodeState::Running));
-    assert_eq!((lab.model.first().rivals().count(), lab.model.first().faults()), (0, vec![]));
+    assert_eq!((lab.model.first_group().rival_primaries().count(), lab.model.first_group().faults()), (0, vec![]));
     lab.observe("p", standby(100));
-    assert_eq!(lab.model.first().rivals().count(), 0);
+    assert_eq!(lab.model.first_group().rival_primaries().count(), 0);
     lab.observe("p", primary("", &[], 0));
-    assert_eq!((lab.model.first().rivals().count(), lab.model.first().faults()), (1, vec![Fault::Rival(name("p"))]));
-    assert!(lab.model.first().fault_log.iter().filter(|f| f.kind == "second-primary").count() == 1);
+    assert_eq!(
+        (lab.model.first_group().rival_primaries().count(), lab.model.first_group().faults()),
+        (1, vec![Fault::Rival(name("p"))])
+    );
+    assert!(lab.model.first_group().fault_log.iter().filter(|f| f.kind == "second-primary").count() == 1);
 }
 
 /// The elected one went down while the others were being repointed: it is the primary, and no standby followed it.
@@ -163,7 +166,7 @@ fn aborted_failover_reports_no_timings() {
     lab.msg(Msg::FirstAck(name("s1")));
     assert!(lab.logged("failover failed: the database system is shutting down"));
     assert!(!lab.logged("first acknowledged write (detection") && !lab.logged("the others followed"));
-    assert_eq!(lab.model.first().primary, Some(name("s1")));
+    assert_eq!(lab.model.first_group().primary, Some(name("s1")));
 }
 
 /// Colours show what happened to the cluster, not whether the command succeeded.
@@ -231,7 +234,7 @@ fn replab_stall_is_not_blamed_on_nodes() {
     probed(&mut lab);
     lab.observe_both("FIRST 1 (s1)");
     lab.wait_ms(50);
-    let text = lab.model.shared.journal.written();
+    let text = lab.model.shared.journal.total_entries_written();
     // What p says at the first samples after it: nothing came for 20 s, and a commit waited all that time; then s2 is gone.
     let silent = |age_us: i64, standbys: &[(&str, &str, u64)]| {
         let mut sample = primary("FIRST 1 (s1)", standbys, 1);
@@ -246,9 +249,13 @@ fn replab_stall_is_not_blamed_on_nodes() {
     let both = [("s1", "sync", 100), ("s2", "potential", 100)];
     lab.observe("p", silent(20_100_000, &both));
     assert!(
-        lab.model.first().replication_status().iter().all(|status| matches!(status.link, LinkStatus::Connected(_))),
+        lab.model
+            .first_group()
+            .replication_status()
+            .iter()
+            .all(|status| matches!(status.link, LinkStatus::Connected(_))),
         "{:?}",
-        lab.model.first().replication_status()
+        lab.model.first_group().replication_status()
     );
     lab.wait_ms(100);
     lab.observe("p", silent(20_200_000, &both[..1]));
@@ -256,10 +263,12 @@ fn replab_stall_is_not_blamed_on_nodes() {
         probed(&mut lab);
         lab.wait_ms(100);
     }
-    let reported: Vec<&str> = lab.model.shared.journal.since(text).map(|e| e.text.as_str()).collect();
+    let reported: Vec<&str> = lab.model.shared.journal.entries_since(text).map(|e| e.text.as_str()).collect();
     let own = "replab was stalled for 20 s. Meanwhile it sampled no node";
     assert!(reported.len() == 1 && reported[0].starts_with(own), "{reported:#?}");
-    assert!(lab.model.first().handovers.is_empty() && lab.model.first().countdowns().is_empty());
+    assert!(
+        lab.model.first_group().handovers.is_empty() && lab.model.first_group().link_timeout_countdowns().is_empty()
+    );
     // Problems that persist are reported.
     lab.wait_ms(2_000);
     lab.observe("p", silent(24_300_000, &both[..1]));

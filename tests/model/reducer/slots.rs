@@ -41,7 +41,10 @@ fn endangered_slots_are_reported_once() {
     see(&mut lab, slot("unreserved", 5_000));
     assert!(lab.logged("the slot s1 on p is unreserved"));
     let condition = |text: &str, lab: &Lab| {
-        text.parse::<replab::model::lessons::condition::Condition>().unwrap().check(lab.model.first()).0
+        text.parse::<replab::model::lessons::condition::Condition>()
+            .unwrap()
+            .holds_with_value(lab.model.first_group())
+            .0
     };
     assert!(condition("slot_status(s1) = unreserved", &lab) && condition("slot_kept(s1) > 4kB", &lab));
     see(&mut lab, slot("lost", 9_000));
@@ -50,10 +53,10 @@ fn endangered_slots_are_reported_once() {
         condition("slot_status(s1) = lost", &lab) && !condition("slot_kept(s1) > 0", &lab),
         "nothing is kept any more"
     );
-    let summary = lab.model.shared.journal.written();
-    assert_eq!(lab.model.first().fault_log.last().map(|f| f.kind.as_str()), Some("slot-lost"));
+    let summary = lab.model.shared.journal.total_entries_written();
+    assert_eq!(lab.model.first_group().fault_log.last().map(|f| f.kind.as_str()), Some("slot-lost"));
     see(&mut lab, slot("lost", 9_000));
-    assert_eq!(lab.model.shared.journal.written(), summary);
+    assert_eq!(lab.model.shared.journal.total_entries_written(), summary);
 }
 
 /// `rejoin` repairs a standby's own slot. An orphaned slot, or one on a server that the standby left, is dropped by SQL.

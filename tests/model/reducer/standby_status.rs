@@ -10,7 +10,7 @@ use replab::model::replication::status::LinkStatus;
 #[test]
 fn idle_is_not_lagging_whatever_replay_lag_says() {
     let lab = Lab::with(None);
-    let status = lab.model.first().replication_status().into_iter().find(|r| r.name.as_str() == "s1").unwrap();
+    let status = lab.model.first_group().replication_status().into_iter().find(|r| r.name.as_str() == "s1").unwrap();
     assert_eq!((status.behind, status.lag_us, status.idle), (Some(0), Some(0), true));
     assert_eq!(status.link, LinkStatus::Connected("streaming".into()));
 }
@@ -27,8 +27,8 @@ fn external_writes_are_not_idle() {
         sample.wal = Lsn(wal);
         lab.wait_ms(250);
         lab.observe("p", sample);
-        assert_eq!(lab.model.first().writer.pulse.commits, 0);
-        let status = &lab.model.first().replication_status()[0];
+        assert_eq!(lab.model.first_group().writer.pulse.commits, 0);
+        let status = &lab.model.first_group().replication_status()[0];
         assert_eq!(status.behind, Some(0));
         status.idle
     };
@@ -46,7 +46,8 @@ fn upstream_writes_are_not_idle_down_the_cascade() {
     let mut s1 = standby(100);
     s1.senders = primary("", &[("s2", "async", 100)], 0).senders;
     lab.observe("s1", s1);
-    let idle = |lab: &Lab| lab.model.first().standby_status(lab.model.first().node(&name("s2")).unwrap()).idle;
+    let idle =
+        |lab: &Lab| lab.model.first_group().standby_status(lab.model.first_group().node(&name("s2")).unwrap()).idle;
     assert!(idle(&lab));
     for wal in [20_000, 40_000] {
         let mut sample = primary("", &[("s1", "async", 100)], 0);
@@ -63,10 +64,10 @@ fn a_silent_standby_is_last_known_and_then_disconnected() {
     let mut sample = primary("", &[("s1", "async", 60), ("s2", "async", 100)], 0);
     sample.senders[0].reply_age_us = Some(900_000);
     lab.observe("p", sample);
-    let link = |lab: &Lab| lab.model.first().replication_status()[0].link.clone();
+    let link = |lab: &Lab| lab.model.first_group().replication_status()[0].link.clone();
     assert!(matches!(link(&lab), LinkStatus::LastKnown { ms, .. } if ms >= 900));
     assert!(lab.logged("s1 has not answered p for 0.9 s; PostgreSQL still calls it \"streaming\""));
-    assert_eq!(lab.model.first().replication_status()[0].lag_us, None, "a lag that isn't known is not shown");
+    assert_eq!(lab.model.first_group().replication_status()[0].lag_us, None, "a lag that isn't known is not shown");
     lab.observe("p", primary("", &[("s2", "async", 100)], 0));
     assert_eq!(link(&lab), LinkStatus::Disconnected);
 }
@@ -89,7 +90,8 @@ fn standby_without_heartbeats_is_not_silent() {
     let mut s1 = standby(100);
     s1.senders = quiet(primary("", &[("s2", "async", 100)], 0)).senders;
     lab.observe("s1", s1);
-    let links = |lab: &Lab| lab.model.first().replication_status().into_iter().map(|r| r.link).collect::<Vec<_>>();
+    let links =
+        |lab: &Lab| lab.model.first_group().replication_status().into_iter().map(|r| r.link).collect::<Vec<_>>();
     assert!(matches!(links(&lab)[0], LinkStatus::LastKnown { .. }));
     assert_eq!(links(&lab)[1], LinkStatus::Connected("streaming".into()));
 
@@ -126,21 +128,25 @@ fn dead_primarys_last_sample_is_kept_and_ages() {
     lab.command("kill p");
     lab.done(1, Ok(OpOutput::Plain));
     lab.wait_ms(3_000);
-    assert!(matches!(lab.model.first().replication_status()[0].link, LinkStatus::LastKnown { ms, .. } if ms >= 3_000));
-    assert!(lab.model.first().describe_rule().contains("p is down"));
+    assert!(
+        matches!(lab.model.first_group().replication_status()[0].link, LinkStatus::LastKnown { ms, .. } if ms >= 3_000)
+    );
+    assert!(lab.model.first_group().describe_rule().contains("p is down"));
     assert!(!lab.logged("has not answered"), "the standbys are well");
     // s1 was connected and knows that it isn't any more; s2 still takes itself to be.
     lab.observe("s1", sample(Role::Standby, 100));
     lab.observe("s2", standby(100));
-    let links: Vec<LinkStatus> = lab.model.first().replication_status().into_iter().map(|status| status.link).collect();
+    let links: Vec<LinkStatus> =
+        lab.model.first_group().replication_status().into_iter().map(|status| status.link).collect();
     assert!(matches!(links[..], [LinkStatus::Disconnected, LinkStatus::LastKnown { .. }]), "{links:?}");
     assert!(!lab.logged("not connected to p any more"), "p's death is reported instead");
     // Whatever becomes of them later, and whatever s2 had noticed.
     lab.state("s1", NodeState::Frozen);
-    assert_eq!(lab.model.first().replication_status()[0].link, LinkStatus::Disconnected);
+    assert_eq!(lab.model.first_group().replication_status()[0].link, LinkStatus::Disconnected);
     lab.state("s1", NodeState::Exited(Some(0)));
     lab.state("s2", NodeState::Exited(Some(0)));
-    let links: Vec<LinkStatus> = lab.model.first().replication_status().into_iter().map(|status| status.link).collect();
+    let links: Vec<LinkStatus> =
+        lab.model.first_group().replication_status().into_iter().map(|status| status.link).collect();
     assert_eq!(links, [LinkStatus::Disconnected, LinkStatus::Disconnected], "two dead servers have no connection");
 }
 
@@ -156,7 +162,7 @@ fn throttled_is_not_silent() {
         lab.done(lab.model.shared.next_op - 1, Ok(OpOutput::Plain));
         lab.observe("p", owes.clone());
         assert_eq!(
-            matches!(lab.model.first().replication_status()[0].link, LinkStatus::LastKnown { .. }),
+            matches!(lab.model.first_group().replication_status()[0].link, LinkStatus::LastKnown { .. }),
             silent,
             "{command}"
         );

@@ -41,7 +41,7 @@ fn every_theme() {
     for (name, colours, shade) in themes {
         let view = View::new(colours, shade);
         let drawn = buffer(&crate::support::models::frozen(), &view, (80, 24));
-        assert_snapshot!(format!("theme_{name}"), replab::ui::svg(&drawn, &view.theme));
+        assert_snapshot!(format!("theme_{name}"), replab::ui::render_svg(&drawn, &view.theme));
         for size in crate::readable::SIZES {
             let model = crate::support::models::lesson();
             assert_eq!(picture(&model, &view, size), picture(&model, &self::view(), size), "{name} at {size:?}");

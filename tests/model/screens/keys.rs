@@ -70,7 +70,7 @@ fn rule_key_cycles() {
             .unwrap()
             .parse::<Command>()
             .map(|c| match c {
-                Command::Rule(RuleCommand::Sync(r)) => r.setting(),
+                Command::Rule(RuleCommand::Sync(r)) => r.to_setting_value(),
                 _ => unreachable!(),
             })
             .unwrap();
@@ -150,7 +150,7 @@ fn clicks_find_what_is_drawn() {
         let left = |line: &str| line.chars().take(usize::from(size.0) / 3).collect::<String>();
         let (y, line) = drawn.lines().map(left).enumerate().find(|(_, l)| l.contains("◇ s2")).unwrap();
         let x = line.chars().position(|c| c == '◇').unwrap();
-        view.key(&model, KeyInput::Click(x as u16, y as u16));
+        view.handle_input(&model, KeyInput::Click(x as u16, y as u16));
         assert_eq!(view.node, Some(name("s2")), "{size:?}");
         assert_eq!(view.focus, Panel::Cluster);
     }

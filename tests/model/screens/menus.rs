@@ -74,9 +74,9 @@ fn windows() {
     let model = crate::support::models::frozen();
     both("help", &model, &with(HelpWindow::new(TABLE)));
     both("help_words", &model, &with(HelpWindow { shows_glossary: true, ..HelpWindow::new(TABLE) }));
-    both("help_found", &model, &with(HelpWindow { filter: InputLine::with("freeze"), ..HelpWindow::new(TABLE) }));
-    both("palette", &model, &with(CommandWindow { input: InputLine::with("fr"), selected: Some(0) }));
-    both("palette_why", &model, &with(CommandWindow::with("promote p")));
+    both("help_found", &model, &with(HelpWindow { filter: InputLine::with_text("freeze"), ..HelpWindow::new(TABLE) }));
+    both("palette", &model, &with(CommandWindow { input: InputLine::with_text("fr"), selected: Some(0) }));
+    both("palette_why", &model, &with(CommandWindow::with_text("promote p")));
     both("confirm", &model, &with(ConfirmWindow { question: Confirmation::Run(Command::RESET), choice: 1 }));
     both(
         "laggard",
@@ -86,7 +86,7 @@ fn windows() {
     both("large", &model, &View { large: true, ..view() });
     both("large_asks", &crate::support::models::lesson_asks(), &View { large: true, ..view() });
     both("quit", &model, &with(ConfirmWindow { question: Confirmation::Quit, choice: 0 }));
-    both("rule", &model, &with(RuleWindow::new(model.first())));
+    both("rule", &model, &with(RuleWindow::new(model.first_group())));
     both("writer", &model, &with(WriterWindow { line: 1 }));
     both("follow", &model, &with(FollowWindow { standby: name("s2"), choice: 1 }));
     both(
@@ -102,7 +102,7 @@ fn windows() {
     both("files", &crate::support::models::with_files(model.clone()), &with(files));
     let logs = LogsWindow { node: name("p"), filter: InputLine::default(), typing: false, up: 0 };
     both("logs", &crate::support::models::with_logs(model.clone()), &with(logs));
-    both("sql", &model, &with(SqlWindow { input: InputLine::with("SELECT 1"), ..SqlWindow::new(name("s2")) }));
+    both("sql", &model, &with(SqlWindow { input: InputLine::with_text("SELECT 1"), ..SqlWindow::new(name("s2")) }));
 }
 
 #[test]
@@ -181,7 +181,7 @@ fn the_start_screen() {
         assert_snapshot!(format!("start_{}x{}", size.0, size.1), text(terminal.backend().buffer()));
     }
     let mut menu = menu();
-    let press = |menu: &mut StartMenu, key| menu.key((80, 24), &KeyInput::Key(key));
+    let press = |menu: &mut StartMenu, key| menu.handle_input((80, 24), &KeyInput::Key(key));
     assert_eq!(press(&mut menu, Key::Home), None);
     assert_eq!(press(&mut menu, Key::Enter), Some(StartIntent::Open(MenuTarget::Sandbox)));
     for (keys, picked) in [("10", 3), ("3", 2), ("01", 1), ("7", 1), ("03", 2)] {

@@ -47,7 +47,7 @@ fn refusal_is_shown_in_full() {
             [crate::support::models::busy(), crate::support::models::split_brain(), crate::support::models::stale()]
         {
             let mut view = view();
-            view.notify(Tone::Warn, why);
+            view.show_toast(Tone::Warn, why);
             let drawn = flatten(&picture(&model, &view, size));
             assert!(drawn.contains(why), "{size:?}: {drawn}");
             view.windows = vec![Box::new(HelpWindow::new(TABLE))];
@@ -69,8 +69,8 @@ fn refusal_is_shown_in_full() {
         let inside = buffer(&model, &view, size);
         let below = (0..size.1).rev().find(|y| (0..size.0).any(|x| inside[(x, *y)].symbol() == "✖"));
         for y in below.into_iter().flat_map(|y| [y, y + 1]) {
-            view.key(&model, KeyInput::Click(size.0 / 2, y));
-            assert_eq!(view.journal, Some(model.shared.journal.written() - 1), "{size:?} {y}");
+            view.handle_input(&model, KeyInput::Click(size.0 / 2, y));
+            assert_eq!(view.journal, Some(model.shared.journal.total_entries_written() - 1), "{size:?} {y}");
         }
     }
 }
@@ -102,12 +102,12 @@ fn modifiers_matter_and_pasted_text_is_not_keys() {
     assert_eq!(press(&mut view, &model, Key::Other), []);
     assert!(view.toast.as_ref().unwrap().text.contains("does nothing here"));
     for text in ["kill p", "k", "q\nd"] {
-        assert_eq!(view.key(&model, KeyInput::Burst(text.into())), None);
+        assert_eq!(view.handle_input(&model, KeyInput::Burst(text.into())), None);
         assert!(view.windows.is_empty() && view.toast.as_ref().unwrap().text.contains("pasted text does nothing"));
     }
     press(&mut view, &model, Key::Char(':'));
-    assert_eq!(view.key(&model, KeyInput::Burst("kill p\n".into())), None);
-    assert_eq!(view.top().map(|window: &CommandWindow| window.input.text.as_str()), Some("kill p"));
+    assert_eq!(view.handle_input(&model, KeyInput::Burst("kill p\n".into())), None);
+    assert_eq!(view.top_window().map(|window: &CommandWindow| window.input.text.as_str()), Some("kill p"));
     assert_eq!(press(&mut view, &model, Key::Enter), [Intent::Command("kill p".parse().unwrap())]);
     assert_eq!(press(&mut view, &model, Key::Ctrl('z')), [Intent::Suspend]);
 }
@@ -232,7 +232,7 @@ fn essentials_are_not_truncated_on_small_screens() {
     for command in ["cut p s1", "slow s1 s2 80ms", "refuse client p"] {
         let command: Command = command.parse().unwrap();
         let (link_fault, which) = command.link_fault().unwrap();
-        let pairs = which.pairs(model.groups[0].names());
+        let pairs = which.directed_pairs(model.groups[0].node_names());
         model.shared.links.inject(pairs, link_fault);
     }
     let drawn = picture(&model, &view(), (80, 24));

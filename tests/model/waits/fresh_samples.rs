@@ -150,7 +150,7 @@ fn repointing_is_not_reported_without_other_standbys() {
         lab.done(id, Ok(OpOutput::HandedOver(taken)));
         assert_eq!(lab.log_count("to the first acknowledged write"), 1, "{}", lab.last_message());
         assert_eq!(lab.logged("the others followed"), reported, "{others:?}");
-        assert_eq!(lab.model.first().handovers[0].phase_times().repoint_ms.is_some(), reported);
+        assert_eq!(lab.model.first_group().handovers[0].phase_times().repoint_ms.is_some(), reported);
     }
 }
 
@@ -162,12 +162,12 @@ fn deferred_command_is_not_in_progress() {
         let begun = lab.model.shared.next_op;
         lab.command(command);
         assert!(lab.model.shared.ops[&OpId(begun)].deferred, "{command}: {}", lab.last_message());
-        assert_eq!(lab.model.first().active_commands().count(), 0, "{command}");
+        assert_eq!(lab.model.first_group().active_commands().count(), 0, "{command}");
         lab
     };
     // No node is being promoted: what was read is evaluated.
     let mut lab = put_off("promote s1");
-    assert!(!lab.model.first().is_promoting());
+    assert!(!lab.model.first_group().is_promoting());
     lab.command("verify");
     let rows = |node: &str| {
         let read = NodeReading::Rows { present: WriteIds::new(), system_identifier: 7, marker: Some("lab".into()) };
@@ -177,11 +177,15 @@ fn deferred_command_is_not_in_progress() {
         nodes: [rows("p"), rows("s1"), rows("s2")].into(),
         ..ClusterReading::default()
     }));
-    assert_eq!(lab.model.first().verification.as_ref().map(|v| v.verdict.word()), Some("sound"));
+    assert_eq!(lab.model.first_group().verification.as_ref().map(|v| v.verdict.word()), Some("sound"));
     // A node that goes down is treated as having failed on its own.
     let mut lab = put_off("rejoin p");
-    assert_eq!(lab.model.first().pending_start_of(&name("p")), None);
-    assert_eq!(replab::chaos::repair::next(lab.model.first(), 9_000), None, "and yet it isn't ordered twice");
+    assert_eq!(lab.model.first_group().pending_start_of(&name("p")), None);
+    assert_eq!(
+        replab::chaos::repair::next_repair_command(lab.model.first_group(), 9_000),
+        None,
+        "and yet it isn't ordered twice"
+    );
     lab.state("p", NodeState::Exited(Some(1)));
     assert_eq!(lab.last_message(), "p went down unexpectedly (exit code 1)");
     // Others aren't refused for its sake; its own turn comes with the sample.
@@ -203,9 +207,9 @@ fn running_one_of_two_primaries_is_followed() {
     let mut lab = two_primaries();
     lab.command_ok("heal s1 p");
     lab.command_ok("stop s1");
-    assert_eq!(lab.model.first().primary, Some(name("s1")), "it may be started again");
+    assert_eq!(lab.model.first_group().primary, Some(name("s1")), "it may be started again");
     let effects = lab.command("rejoin s1");
-    assert_eq!(lab.model.first().primary, Some(name("p")), "{}", lab.last_message());
+    assert_eq!(lab.model.first_group().primary, Some(name("p")), "{}", lab.last_message());
     let follows = |e: &Effect| matches!(e, Effect::Run(_, Action::Rejoin { source, node, .. }) if (source, node) == (&name("p"), &name("s1")));
     assert!(effects.iter().any(follows), "{effects:?}");
 }
@@ -223,7 +227,7 @@ fn reads_move_to_the_freshest_standby() {
     lab.observe("s2", standby(100));
     for (route, nodes) in [("standbys", &["s1", "s2"][..]), ("freshest", &["s2"])] {
         lab.command(&format!("readers 2 at 10/s from {route}"));
-        assert_eq!(lab.model.first().readers.targets.nodes, nodes.iter().map(|n| name(n)).collect::<Vec<_>>());
+        assert_eq!(lab.model.first_group().readers.targets.nodes, nodes.iter().map(|n| name(n)).collect::<Vec<_>>());
     }
 }
 
@@ -232,9 +236,9 @@ fn reads_move_to_the_freshest_standby() {
 fn command_lists_its_steps() {
     let mut lab = Lab::live(1);
     lab.command("kill s1");
-    let asked = lab.model.shared.journal.written() - 1;
+    let asked = lab.model.shared.journal.total_entries_written() - 1;
     let killed = ExactStep::Engine("docker kill replab-x-s1".to_owned());
     let (id, steps) = (OpId(lab.model.shared.next_op - 1), vec![killed.clone()]);
     lab.msg(Msg::Done(id, OpOutcome { result: Ok(OpOutput::Plain), steps }));
-    assert_eq!(lab.model.shared.journal.steps_for(asked), [killed]);
+    assert_eq!(lab.model.shared.journal.steps_of_entry(asked), [killed]);
 }

@@ -147,10 +147,10 @@ fn a_fenced_primary_leaves_only_those_that_run() {
 fn stopped_or_frozen_primary_is_not_split_brain() {
     for action in ["kill s1", "freeze s1"] {
         let mut lab = two_primaries();
-        assert_eq!(lab.model.first().split_brain().map(|all| all.len()), Some(2));
+        assert_eq!(lab.model.first_group().split_brain_primaries().map(|all| all.len()), Some(2));
         lab.command_ok(action);
         assert_eq!(
-            (lab.model.first().split_brain(), lab.model.first().describe_split_brain()),
+            (lab.model.first_group().split_brain_primaries(), lab.model.first_group().describe_split_brain()),
             (None, None),
             "{action}"
         );

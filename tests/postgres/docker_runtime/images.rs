@@ -123,7 +123,7 @@ async fn taken_port_is_replaced() {
 
     let _squatter = std::net::TcpListener::bind(("127.0.0.1", ports[0])).expect("it was free");
     let text = NodeFile { path: NodePath::Private("early".into()), text: "before the first start".into() };
-    lab.runtime.put(&nodes[0], std::slice::from_ref(&text)).await.expect("kept for the first start");
+    lab.runtime.write_files(&nodes[0], std::slice::from_ref(&text)).await.expect("kept for the first start");
     lab.runtime.start(&nodes[0]).await.expect("started elsewhere");
     assert_ne!(lab.port(&nodes[0]).await, ports[0]);
     query(lab.port(&nodes[0]).await, "SELECT 1").await;

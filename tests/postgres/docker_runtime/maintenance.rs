@@ -25,7 +25,7 @@ async fn maintenance_does_not_restart_the_container() {
     lab.runtime.stop(&p, TIMEOUT).await.expect("stopped");
     lab.until_state(&p, NodeState::Exited(Some(0))).await;
     let own = NodeFile { path: NodePath::Data("postgresql.auto.conf".into()), text: "work_mem = '7MB'\n".into() };
-    lab.runtime.start_to_rework(&p, std::slice::from_ref(&own)).await.expect("started");
+    lab.runtime.start_temporarily(&p, std::slice::from_ref(&own)).await.expect("started");
     lab.until_state(&p, NodeState::Running).await;
     assert_eq!(query(lab.port(&p).await, "SHOW work_mem").await, "7MB");
     lab.until(|event| matches!(event, RuntimeEvent::Log(_, lines) if lines.iter().any(|l| l.text.contains("ready to accept")))).await;
@@ -59,7 +59,7 @@ async fn maintenance_does_not_restart_the_container() {
         assert_eq!(lab.runtime.run(&p, &failing).await.expect("an end").code, Some(3));
         assert_eq!(lab.runtime.read(&p, &NodePath::Private("never".into())).await.expect("read"), None);
         job(&lab, &p, "rm", &["{private}/after"]).await;
-        lab.runtime.start_to_rework(&p, &[]).await.expect("started");
+        lab.runtime.start_temporarily(&p, &[]).await.expect("started");
         lab.until_state(&p, NodeState::Running).await;
         query(lab.port(&p).await, "SELECT 1").await;
     }
@@ -84,14 +84,14 @@ async fn input_survives_an_engine_that_drops_data_on_close() {
     let Some((engine, image)) = engine_or_skip(18).await else { return };
     let mut proxy = EngineProxy::new(engine.socket());
     proxy.open_lossy();
-    let through = Engine::at(&proxy.socket()).await.expect("the engine behind the proxy");
+    let through = Engine::connect_to_socket(&proxy.socket()).await.expect("the engine behind the proxy");
     let lab = Lab::new(&engine, &image, &through);
     lab.prepare().await;
     let p = name("p");
     lab.up(&p).await;
     query(lab.port(&p).await, "SELECT 1").await;
     lab.runtime.stop(&p, TIMEOUT).await.expect("stopped");
-    lab.runtime.start_to_rework(&p, &[]).await.expect("started");
+    lab.runtime.start_temporarily(&p, &[]).await.expect("started");
     query(lab.port(&p).await, "SELECT 1").await;
     lab.runtime.stop(&p, TIMEOUT).await.expect("stopped");
     lab.runtime.start(&p).await.expect("started for good");
@@ -101,7 +101,7 @@ async fn input_survives_an_engine_that_drops_data_on_close() {
 /// A server that fails to start is reported; a job timeout stops the container; a node released half-way serves nothing.
 async fn check_aborted_maintenance(mut lab: Lab, p: &NodeName, image: &docker::Image) {
     let conf = |text: &str| NodeFile { path: NodePath::Data("postgresql.auto.conf".into()), text: text.into() };
-    lab.runtime.start_to_rework(p, &[conf("nonsense = 1\n")]).await.expect("started");
+    lab.runtime.start_temporarily(p, &[conf("nonsense = 1\n")]).await.expect("started");
     lab.until_state(p, NodeState::Exited(Some(1))).await;
     assert!(!lab.runtime.is_up(p).await.expect("the node's state"));
     let args = vec!["60".to_owned()];
@@ -109,11 +109,11 @@ async fn check_aborted_maintenance(mut lab: Lab, p: &NodeName, image: &docker::I
     assert!(lab.runtime.run(p, &endless).await.expect_err("too long").to_string().contains("1 s"));
     lab.until_state(p, NodeState::Exited(Some(137))).await;
     assert!(job(&lab, p, "pg_controldata", &["{data}"]).await.contains("shut down"));
-    lab.runtime.start_to_rework(p, &[conf("")]).await.expect("started");
+    lab.runtime.start_temporarily(p, &[conf("")]).await.expect("started");
     lab.runtime.kill(p).await.expect("killed");
     lab.until_state(p, NodeState::Exited(Some(137))).await;
     // Stopped externally, it is no longer held, and the next start is a normal one.
-    lab.runtime.start_to_rework(p, &[]).await.expect("started");
+    lab.runtime.start_temporarily(p, &[]).await.expect("started");
     lab.until_state(p, NodeState::Running).await;
     let container = lab.container(p);
     lab.bare.kill_container(&container, None).await.expect("killed");
@@ -122,7 +122,7 @@ async fn check_aborted_maintenance(mut lab: Lab, p: &NodeName, image: &docker::I
     query(lab.port(p).await, "SELECT 1").await;
     lab.runtime.stop(p, TIMEOUT).await.expect("stopped");
     assert!(!lab.runtime.is_up(p).await.expect("the node's state"), "it was waited for");
-    lab.runtime.start_to_rework(p, &[]).await.expect("started");
+    lab.runtime.start_temporarily(p, &[]).await.expect("started");
     query(lab.port(p).await, "SELECT 1").await;
     lab.runtime.stop(p, TIMEOUT).await.expect("stopped");
     // As if replab died: nothing holds it any more.

@@ -14,7 +14,7 @@ use replab::runtime::{Power as _, Provision as _, RuntimeEvent};
 pub(super) async fn behind_proxy(engine: &Engine, image: &docker::Image) -> (Lab, EngineProxy, NodeName) {
     let mut proxy = EngineProxy::new(engine.socket());
     proxy.open(true);
-    let through = Engine::at(&proxy.socket()).await.expect("the engine behind the proxy");
+    let through = Engine::connect_to_socket(&proxy.socket()).await.expect("the engine behind the proxy");
     let mut lab = Lab::new(engine, image, &through);
     let p = name("p");
     lab.prepare().await;

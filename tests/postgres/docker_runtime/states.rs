@@ -54,7 +54,7 @@ pub(super) async fn files_round_trip(lab: &Lab) {
     ];
     let files = [file(paths[0].clone(), "a:b\n"), file(paths[1].clone(), ""), file(paths[2].clone(), "x")];
     for node in [&s1, &name("p")] {
-        lab.runtime.put(node, &files).await.expect("put");
+        lab.runtime.write_files(node, &files).await.expect("put");
         for NodeFile { path, text } in &files {
             assert_eq!(lab.runtime.read(node, path).await.expect("read").as_ref(), Some(text));
         }
@@ -62,7 +62,7 @@ pub(super) async fn files_round_trip(lab: &Lab) {
     let missing = lab.runtime.read(&s1, &NodePath::Data("none".into())).await;
     assert_eq!(missing.expect("read"), None);
     let summary = job(lab, &s1, "stat", &["-c", "%a %U %n", "{private}/passfile", "{data}/d/e.conf", "{data}"]).await;
-    let path = |at: usize| lab.runtime.path(&s1, &paths[at]);
+    let path = |at: usize| lab.runtime.server_side_path(&s1, &paths[at]);
     assert_eq!(summary, format!("600 postgres {}\n600 postgres {}\n700 postgres /replab/data", path(0), path(2)));
     job(lab, &s1, "rm", &["{data}/standby.signal"]).await;
 }

@@ -31,7 +31,7 @@ async fn fill<R: Runtime>(harness: &Harness<R>, node: &str) -> Vec<Client> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_primary_counts_as_alive() {
     let quiet = WriterPlan { paused: true, ..WriterPlan::default() };
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with(1), quiet).await else { return };
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(1), quiet).await else { return };
     for setting in ["max_connections = 20", "superuser_reserved_connections = 0"] {
         harness.command(&format!("file p postgresql.conf {setting}")).await;
     }

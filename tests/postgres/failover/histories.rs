@@ -55,7 +55,7 @@ async fn two_primaries<R: Runtime>(mut harness: Harness<R>) {
     assert_refused(&mut harness, "fence p", "the only primary").await;
     harness.command("target p").await;
     harness.command("promote s1").await;
-    harness.until_true("both to be seen", |m| m.rivals().count() == 1).await;
+    harness.until_true("both to be seen", |m| m.rival_primaries().count() == 1).await;
     wait_for_writes(&mut harness, 200).await;
     harness.command("target primary").await;
     wait_for_writes(&mut harness, 200).await;
@@ -132,6 +132,10 @@ async fn two_histories_with_one_timeline_id<R: Runtime>(mut harness: Harness<R>)
         harness.until_psql(standby, own, "only s2").await;
         assert_standby_of(&mut harness, standby, "s1").await;
     }
-    assert!(harness.model().nodes.iter().all(|n| !harness.model().has_diverged(n)), "{}", harness.journal());
+    assert!(
+        harness.model().nodes.iter().all(|n| !harness.model().has_diverged_from_primary(n)),
+        "{}",
+        harness.journal()
+    );
     harness.close().await;
 }

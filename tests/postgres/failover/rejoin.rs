@@ -3,7 +3,7 @@
 use super::{ROWS, assert_refused, assert_rejoined, fork_in, last_rejoin, lost, quiesce, steady, wait_for_writes};
 use crate::support::harness::{Harness, name};
 use replab::model::Model;
-use replab::model::commands::Origin;
+use replab::model::commands::CommandOrigin;
 use replab::model::failover::lineage::RejoinedBy;
 use replab::model::work::ledger::count;
 use replab::runtime::{NodePath, Runtime};
@@ -37,7 +37,7 @@ async fn diverged<R: Runtime>(harness: &mut Harness<R>) -> u64 {
 async fn rejoin_reports_first<R: Runtime>(harness: &mut Harness<R>, only: u64) {
     let finding = format!("{only} rows of the writer are only on p: stranded (");
     let at = |m: Model, part: &str| m.shared.journal.entries().find(|e| e.text.contains(part)).map(|e| e.at);
-    harness.session.submit("rejoin p".parse().unwrap(), Origin::User);
+    harness.session.submit("rejoin p".parse().unwrap(), CommandOrigin::User);
     let phase = |m: Model| m.node(&name("p")).unwrap().phase.clone();
     let phase = harness.until("the finding", |m| at(m, &finding).map(|_| phase(m))).await;
     assert!(["counting, cut off", "pg_rewind"].map(str::to_owned).map(Some).contains(&phase), "{phase:?}");
@@ -59,7 +59,8 @@ async fn the_old_primary_is_rewound<R: Runtime>(mut harness: Harness<R>) {
         (found.method, found.fallback_reason, found.only.as_ref().map(count)),
         (RejoinedBy::Rewound, None, Ok(only))
     );
-    let acknowledged = replab::model::work::ledger::and(&found.only.unwrap(), &harness.model().ledger.acked);
+    let acknowledged =
+        replab::model::work::ledger::ids_intersection(&found.only.unwrap(), &harness.model().ledger.acked);
     assert_eq!(count(&acknowledged), only, "they were all acknowledged");
     let fork = harness.psql("s1", "SELECT pg_read_file('pg_wal/00000002.history')").await;
     assert_eq!(fork_in(&fork), found.fork, "{fork}");
@@ -104,7 +105,7 @@ async fn node_is_rebuilt_when_rewind_fails<R: Runtime>(mut harness: Harness<R>) 
     let log = |m: Model| m.node(&name("p")).unwrap().logs.iter().any(|l| l.line.text.contains("entering standby mode"));
     harness.until_true("p to enter standby mode", log).await;
     assert_ne!(harness.try_psql("p", "SELECT pg_is_in_recovery()").await.as_deref(), Ok("f"));
-    assert_eq!(harness.model().rivals().count(), 0);
+    assert_eq!(harness.model().rival_primaries().count(), 0);
     harness.command("kill p").await;
     harness.command("rejoin p").await;
     let found = last_rejoin(harness.model()).clone();

@@ -9,7 +9,7 @@ use super::{
 use crate::support::harness::{Harness, name};
 use replab::model::Model;
 use replab::model::basics::ids::OpId;
-use replab::model::commands::Origin;
+use replab::model::commands::CommandOrigin;
 use replab::model::failover::lineage::RejoinedBy;
 use replab::model::nodes::topology::Topology;
 use replab::model::work::ledger::count;
@@ -68,8 +68,9 @@ async fn node_without_wal_for_rewind_is_rebuilt<R: Runtime>(mut harness: Harness
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn node_killed_during_counting_keeps_its_rows() {
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with(2), steady()).await else { return };
-    let path = |file: &str| harness.session.context.runtime.path(&name("p"), &NodePath::Data(file.to_owned()));
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), steady()).await else { return };
+    let path =
+        |file: &str| harness.session.context.runtime.server_side_path(&name("p"), &NodePath::Data(file.to_owned()));
     let (lock, conf) = (path("postmaster.pid"), path("postgresql.auto.conf"));
     wait_for_writes(&mut harness, 100).await;
     harness.command("cut p | s1 s2").await;
@@ -85,7 +86,7 @@ async fn node_killed_during_counting_keeps_its_rows() {
     let only = all - harness.psql("s1", ROWS).await.parse::<u64>().unwrap();
     assert!(only > 0);
     let op = OpId(harness.model().shared.next_op);
-    harness.session.submit("rejoin p".parse().unwrap(), Origin::User);
+    harness.session.submit("rejoin p".parse().unwrap(), CommandOrigin::User);
     let pid = |m: Model| {
         let reported = fs::read_to_string(&lock).ok().filter(|reported| *reported != first)?;
         let listens = reported.lines().nth(5).is_some_and(|at| !at.is_empty());
@@ -187,12 +188,12 @@ async fn promotion_overrides_what_holds_replay_back<R: Runtime>(mut harness: Har
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn no_promotion_without_fencing() {
-    let topology = replab::model::nodes::topology::Topology::primary_with(2);
+    let topology = replab::model::nodes::topology::Topology::primary_with_standbys(2);
     let Some((mut harness, mut proxy)) = Harness::in_docker_via_proxy(18, topology, steady()).await else { return };
     harness.command("auto-failover on timeout 1s").await;
     proxy.cut();
     harness.until_true("the engine to be gone", |m| m.shared.engine_down.is_some()).await;
-    harness.session.submit("cut p | s1 s2".parse().unwrap(), replab::model::commands::Origin::User);
+    harness.session.submit("cut p | s1 s2".parse().unwrap(), replab::model::commands::CommandOrigin::User);
     until_logged(&mut harness, "p could not be fenced, so no node is promoted").await;
     for standby in ["s1", "s2"] {
         assert_eq!(harness.psql(standby, "SELECT pg_is_in_recovery()").await, "t");

@@ -8,8 +8,8 @@ use super::{
 };
 use crate::support::harness::{Harness, name};
 use replab::model::Model;
-use replab::model::commands::admit::admit;
-use replab::model::commands::{Command, Origin};
+use replab::model::commands::admit::check_admission;
+use replab::model::commands::{Command, CommandOrigin};
 use replab::model::failover::lineage::RejoinedBy;
 use replab::model::work::ledger::count;
 use replab::runtime::Runtime;
@@ -58,7 +58,7 @@ async fn falls_behind<R: Runtime>(harness: &mut Harness<R>, rate: &str) {
     let message = "PERFORM pg_logical_emit_message(true, 'replab', repeat('x', 4000)); COMMIT";
     harness.psql("p", &format!("DO $$ BEGIN FOR n IN 1..100 LOOP {message}; END LOOP; END $$")).await;
     let switchover: Command = "switchover s1".parse().unwrap();
-    harness.until_true("s1 to be one to switch over to", |m| admit(m, &switchover).is_ok()).await;
+    harness.until_true("s1 to be one to switch over to", |m| check_admission(m, &switchover).is_ok()).await;
     let received = harness.psql("s1", "SELECT pg_last_wal_receive_lsn()").await;
     let behind = format!("SELECT pg_wal_lsn_diff(pg_current_wal_flush_lsn(), '{received}')::bigint");
     let behind: u64 = harness.psql("p", &behind).await.parse().unwrap();
@@ -85,11 +85,11 @@ async fn switchover_waits_for_one_that_is_behind<R: Runtime>(mut harness: Harnes
 /// s1 is lost while p stops, and lacks what p has: p is started again, and no node is promoted.
 async fn lossy_switchover_is_aborted<R: Runtime>(mut harness: Harness<R>) {
     falls_behind(&mut harness, "50kB/s").await;
-    harness.session.submit("switchover s1".parse().unwrap(), Origin::User);
+    harness.session.submit("switchover s1".parse().unwrap(), CommandOrigin::User);
     let stops = |m: Model| m.node(&name("p")).unwrap().phase.as_deref() == Some("stopping");
     harness.until_true("p to be stopping", stops).await;
     harness.command("refuse s1 -> p").await;
-    harness.until_true("the end of it", |m| m.handover().is_none()).await;
+    harness.until_true("the end of it", |m| m.active_handover().is_none()).await;
     let why = last_handover(harness.model()).failed.clone().expect("it failed");
     let words = ["s1 has replayed up to ", " only; p's last record is at ", "p is started again and stays the primary"];
     assert!(words.iter().all(|part| why.contains(part)), "{why}");
@@ -116,7 +116,7 @@ async fn a_laggard_is_promoted_with_a_warning<R: Runtime>(mut harness: Harness<R
     let all = harness.psql("p", ROWS).await;
     harness.until_psql("s2", ROWS, &all).await;
     harness.command("kill p").await;
-    harness.until_true("the lab to see it", |m| !m.ahead_of(&name("s1")).is_empty()).await;
+    harness.until_true("the lab to see it", |m| !m.nodes_ahead_with_lead_bytes(&name("s1")).is_empty()).await;
     harness.command("promote s1").await;
     until_logged(&mut harness, "more WAL than s1. If s1 is promoted, s1 lacks these changes, and s2 can't follow s1")
         .await;

@@ -12,7 +12,8 @@ fn logged(model: Model, text: &str) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn blocking_session_is_reported() {
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with(0), WriterPlan::default()).await else {
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(0), WriterPlan::default()).await
+    else {
         return;
     };
     harness.command("sql p:report BEGIN; LOCK TABLE replab.writes").await;

@@ -22,7 +22,8 @@ async fn firewalled_containers_use_sidecar_relays() {
         return;
     }
     let walled =
-        Harness::in_docker_firewalled(18, RelayMode::Auto, Topology::primary_with(2), WriterPlan::default()).await;
+        Harness::in_docker_firewalled(18, RelayMode::Auto, Topology::primary_with_standbys(2), WriterPlan::default())
+            .await;
     let Some((mut harness, _proxy, _firewall)) = walled else { return };
     let why = harness.model().shared.platform.sidecar_reason.clone().expect("the relays run as a sidecar");
     assert!(why.contains("reaches this host at") && harness.model().shared.platform.direct_links.is_none(), "{why}");
@@ -51,7 +52,8 @@ async fn containers_that_cannot_reach_the_host_are_linked_directly() {
         return;
     }
     let walled =
-        Harness::in_docker_firewalled(17, RelayMode::Host, Topology::primary_with(2), WriterPlan::default()).await;
+        Harness::in_docker_firewalled(17, RelayMode::Host, Topology::primary_with_standbys(2), WriterPlan::default())
+            .await;
     let Some((mut harness, _proxy, firewall)) = walled else { return };
     let why = harness.model().shared.platform.direct_links.clone().expect("the links are direct");
     assert!(why.contains("reaches this host at") && why.contains("Allow TCP from the lab's network"), "{why}");
@@ -84,7 +86,8 @@ async fn late_firewall_is_reported() {
     if !Firewall::is_available() {
         return;
     }
-    let Some(mut harness) = Harness::in_docker(18, Topology::primary_with(2), WriterPlan::default()).await else {
+    let Some(mut harness) = Harness::in_docker(18, Topology::primary_with_standbys(2), WriterPlan::default()).await
+    else {
         return;
     };
     let firewall = Firewall::around(&harness.model().shared.lab).await;
@@ -101,7 +104,8 @@ async fn late_firewall_is_reported() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: the extended suite runs it"]
 async fn frozen_upstream_is_not_a_firewall() {
-    let Some(mut harness) = Harness::in_docker(18, Topology::primary_with(1), WriterPlan::default()).await else {
+    let Some(mut harness) = Harness::in_docker(18, Topology::primary_with_standbys(1), WriterPlan::default()).await
+    else {
         return;
     };
     harness.command("set wal_receiver_timeout 2s").await;

@@ -8,14 +8,14 @@ use crate::support::engine_proxy::EngineProxy;
 use crate::support::env::Backend;
 use crate::support::harness::Harness;
 use replab::model::basics::terms::SyncState;
-use replab::model::commands::{Origin, Rate};
+use replab::model::commands::{CommandOrigin, Rate};
 use replab::model::lab::journal::{Actor, Tone};
 use replab::model::lab::messages::WriterPlan;
 use replab::model::lessons::condition::Condition;
 use replab::model::nodes::sample::Role;
 use replab::model::nodes::topology::Topology;
 use replab::model::replication::status::LinkStatus;
-use replab::model::work::ledger::{WriteIds, or};
+use replab::model::work::ledger::{WriteIds, ids_union};
 use replab::model::{Model, Stamp};
 use replab::runtime::Runtime;
 use serde::{Deserialize, Serialize};
@@ -78,7 +78,8 @@ pub async fn play(backend: Backend, fault_key: &str, mode_name: &str) -> Option<
     let mode = mode(mode_name);
     let row = fault(fault_key, mode)?;
     let topology = || {
-        let mut topology = if mode.has_masters() { Topology::with_primaries(3, 0) } else { Topology::primary_with(2) };
+        let mut topology =
+            if mode.has_masters() { Topology::with_primaries(3, 0) } else { Topology::primary_with_standbys(2) };
         for setting in ["wal_sender_timeout", "wal_receiver_timeout"] {
             topology.settings.insert(setting.to_owned(), TIMEOUT.to_owned());
         }
@@ -222,7 +223,7 @@ impl CellRun {
         match &self.row.injection {
             Injection::Commands(commands) => {
                 for command in *commands {
-                    harness.session.submit(command.parse().unwrap(), Origin::User);
+                    harness.session.submit(command.parse().unwrap(), CommandOrigin::User);
                 }
             }
             Injection::Backend => {
@@ -242,7 +243,7 @@ impl CellRun {
         let is_shown = |m: Model| match (&self.row.shown, &condition) {
             (Indication::Logged(part), _) => m.shared.journal.entries().any(|e| e.text.contains(part)),
             (Indication::Engine, _) => m.shared.engine_down.is_some(),
-            (Indication::Holds(_), condition) => condition.as_ref().is_some_and(|c| c.check(m).0),
+            (Indication::Holds(_), condition) => condition.as_ref().is_some_and(|c| c.holds_with_value(m).0),
         };
         let on_sample = |m: Model| {
             self.client.borrow_mut().observe(m);
@@ -297,7 +298,7 @@ impl CellRun {
         harness.command("verify").await;
         let evaluated = harness.model().verification.clone().unwrap();
         assert_eq!(evaluated.verdict.word(), "sound", "{:?}\n{}", evaluated.verdict, harness.journal());
-        let acked = flat(&or(&harness.model().ledger.acked, &harness.model().ledger.warned));
+        let acked = flat(&ids_union(&harness.model().ledger.acked, &harness.model().ledger.warned));
         let primary = harness.model().primary.clone().unwrap();
         let text = harness.psql(primary.as_str(), "SELECT client, seq FROM replab.writes").await;
         let there: HashSet<(u32, u64)> = text.lines().map(id).collect();
@@ -321,14 +322,14 @@ impl CellRun {
         for other in ["b", "c"] {
             harness.command(&format!("diff a {other}")).await;
             let copies = &harness.model().shared.copies.as_ref().expect("a comparison").1;
-            assert_eq!(copies.word(), "converged", "a and {other}\n{}", harness.journal());
+            assert_eq!(copies.convergence_label(), "converged", "a and {other}\n{}", harness.journal());
         }
         harness.command("verify").await;
         for number in 0..3 {
-            let evaluated = harness.session.lab.nth(number).verification.clone().unwrap();
+            let evaluated = harness.session.lab.group_at(number).verification.clone().unwrap();
             assert_eq!(evaluated.verdict.word(), "sound", "{:?}\n{}", evaluated.verdict, harness.journal());
         }
-        let acked = flat(&or(&harness.model().ledger.acked, &harness.model().ledger.warned));
+        let acked = flat(&ids_union(&harness.model().ledger.acked, &harness.model().ledger.warned));
         let mut most = 0;
         for other in ["b", "c"] {
             let text = harness.psql(other, "SELECT client, seq FROM replab.writes").await;
@@ -390,7 +391,7 @@ async fn all_stream<R: Runtime>(harness: &mut Harness<R>, counts: bool) {
         standbys.len() == 2 && standbys.iter().all(one)
     };
     harness.until_true("both standbys to stream", streams).await;
-    let is_primary = |m: Model| m.primary_node().is_some_and(|n| n.answers() && n.role() == Some(Role::Primary));
+    let is_primary = |m: Model| m.primary_node().is_some_and(|n| n.is_responding() && n.role() == Some(Role::Primary));
     harness.until_true("the primary to answer", is_primary).await;
 }
 
@@ -428,7 +429,7 @@ struct ClientObserver {
 
 impl Default for ClientObserver {
     fn default() -> Self {
-        Self::new(replab::model::Lab::default().first())
+        Self::new(replab::model::Lab::default().first_group())
     }
 }
 

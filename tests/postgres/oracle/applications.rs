@@ -219,7 +219,7 @@ fn assert_detected(captured: &AppCapture, kind: &str, inject: impl FnOnce(&mut A
 /// A failover while the application writes, with mismatches injected before and after it.
 pub async fn injected_mismatches_are_detected() {
     let writer = WriterPlan { clients: 2, rate: Rate::PerSecond(100), ..WriterPlan::default() };
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with(2), writer).await else { return };
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), writer).await else { return };
     harness.command("sync first 1 (s1, s2)").await;
     let program = Application::start(&mut harness);
     for is_first in [true, false] {

@@ -40,7 +40,7 @@ fn assert_detected(captured: &Capture, kind: &str, inject: impl FnOnce(&mut Scre
 
 pub async fn injected_mismatches_are_detected() {
     let writer = WriterPlan { clients: 2, rate: Rate::PerSecond(50), ..WriterPlan::default() };
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with(2), writer).await else { return };
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), writer).await else { return };
     harness.command("sync any 1 (p, s1, s2)").await;
     harness.command(&format!("sql p:open BEGIN; {BACKEND_QUERY}")).await;
     without_faults(&mut harness).await;
@@ -72,7 +72,7 @@ async fn without_faults<R: Runtime>(harness: &mut Harness<R>) {
     // Ended by the server, outside the lab.
     harness.psql("p", &format!("SELECT pg_terminate_backend({pid})")).await;
     harness.until_psql("p", &format!("SELECT count(*) FROM pg_stat_activity WHERE pid = {pid}"), "0").await;
-    harness.until_true("the session's end", |m| m.shared.sessions.values().all(|s| s.word() == "closed")).await;
+    harness.until_true("the session's end", |m| m.shared.sessions.values().all(|s| s.state_label() == "closed")).await;
     let captured = clean_capture(harness).await;
     assert_detected(&captured, "session", |s| "in_transaction".clone_into(&mut s.sessions[0].word));
 }
@@ -113,7 +113,7 @@ async fn behind_a_cut<R: Runtime>(harness: &mut Harness<R>) {
     harness.command("heal").await;
     let timeout = Duration::from_secs(30);
     let end = std::time::Instant::now() + timeout;
-    harness.until_true("commits", |m| m.waiting().is_empty() || std::time::Instant::now() > end).await;
+    harness.until_true("commits", |m| m.commits_awaiting_standby().is_empty() || std::time::Instant::now() > end).await;
 }
 
 /// Raising a setting on the primary first makes PostgreSQL itself pause replay.

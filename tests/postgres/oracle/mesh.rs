@@ -123,7 +123,9 @@ impl Mesh {
     async fn capture(&mut self, done: LastAction) -> MeshCapture {
         let well = |m: replab::model::Model| m.shared.subscription_status.iter().all(|flow| flow.state.is_healthy());
         self.harness.until_true("both to get each other's writes", well).await;
-        let word = |m: replab::model::Model| m.shared.copies.as_ref().map_or("unknown", |(_, copies)| copies.word());
+        let word = |m: replab::model::Model| {
+            m.shared.copies.as_ref().map_or("unknown", |(_, copies)| copies.convergence_label())
+        };
         for _ in 0..5 {
             self.harness.command(&format!("diff a b {}", self.table)).await;
             // Subscriptions come back some seconds after a cut.
@@ -140,7 +142,7 @@ impl Mesh {
                 (usize::from(flow.subscriber.as_str() == "b"), flow.state.word(), flow.conflicts.unwrap_or(0)),
             )
         };
-        let copies = (copies.word(), copies.identical, copies.differing);
+        let copies = (copies.convergence_label(), copies.identical, copies.differing);
         MeshCapture {
             done,
             copies,

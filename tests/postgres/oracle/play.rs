@@ -10,9 +10,9 @@ use crate::support::harness::Harness;
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_xorshift::XorShiftRng;
 use replab::chaos::{Chaos, NodeRoles, repair};
-use replab::model::commands::admit::admit;
+use replab::model::commands::admit::check_admission;
 use replab::model::commands::{
-    Command, HandoverCommand, NodeCommand, Origin, PowerAction, RuleCommand, WorkloadCommand,
+    Command, CommandOrigin, HandoverCommand, NodeCommand, PowerAction, RuleCommand, WorkloadCommand,
 };
 use replab::model::replication::sync_rule::SyncRule;
 use replab::model::{Model, Stamp};
@@ -49,7 +49,7 @@ pub struct OracleStats {
 
 /// Plays this many rounds; None where the backend is not there.
 pub async fn play(backend: Backend, seed: u64, rounds: u32) -> Option<OracleStats> {
-    let shape = (replab::app::cmd::chaos::topology(STANDBYS), replab::app::cmd::chaos::writer());
+    let shape = (replab::app::cmd::chaos::chaos_topology(STANDBYS), replab::app::cmd::chaos::paused_writer_plan());
     Some(match backend {
         Backend::Process => on(Harness::of_processes(shape.0, shape.1).await?, seed, rounds).await,
         Backend::Docker(major) => on(Harness::in_docker(major, shape.0, shape.1).await?, seed, rounds).await,
@@ -108,7 +108,7 @@ fn sampled(model: Model, name: &str, since: Stamp) -> bool {
     // A node that was removed meanwhile isn't waited for.
     node.is_none_or(|n| {
         let took = n.sample.as_ref().map_or(0, |s| s.took_us);
-        n.answers() && n.seen.is_some_and(|seen| seen.0.saturating_sub(took) >= since.0)
+        n.is_responding() && n.seen.is_some_and(|seen| seen.0.saturating_sub(took) >= since.0)
     })
 }
 
@@ -125,8 +125,8 @@ struct OracleRun<R: Runtime> {
 
 impl<R: Runtime> OracleRun<R> {
     async fn round(&mut self, chaos: &Chaos, number: u32) {
-        let cast = NodeRoles::of(self.harness.model()).expect("a primary");
-        let round = chaos.round(number, &cast);
+        let cast = NodeRoles::from_model(self.harness.model()).expect("a primary");
+        let round = chaos.generate_round(number, &cast);
         self.sessions(&cast, number).await;
         let rule = self.rule(round.rule, &cast);
         for command in [
@@ -142,7 +142,7 @@ impl<R: Runtime> OracleRun<R> {
             self.pass(action.after_ms).await;
             let patience = Instant::now() + Duration::from_millis(action.retry_ms);
             self.harness
-                .until_true("admission", |m| Instant::now() >= patience || admit(m, &action.command).is_ok())
+                .until_true("admission", |m| Instant::now() >= patience || check_admission(m, &action.command).is_ok())
                 .await;
             self.send(&action.command);
             self.pass_some(400).await;
@@ -212,13 +212,13 @@ impl<R: Runtime> OracleRun<R> {
 
     /// Its standbys have less of it then: PostgreSQL pauses replay there.
     async fn raise_on_the_primary(&mut self, setting: &str) {
-        let Some(NodeRoles { primary, .. }) = NodeRoles::of(self.harness.model()) else { return };
+        let Some(NodeRoles { primary, .. }) = NodeRoles::from_model(self.harness.model()) else { return };
         let show = format!("SHOW {setting}");
         let old = self.harness.psql_within(PSQL_WITHIN, primary.as_str(), &show).await;
         let Some(old) = old.and_then(|text| text.trim().parse::<u64>().ok()) else { return };
         let alter = format!("ALTER SYSTEM SET {setting} = {}", old + 5);
         drop(self.harness.psql_within(PSQL_WITHIN, primary.as_str(), &alter).await);
-        for command in [PowerAction::Stop.of(primary.clone()), PowerAction::Start.of(primary)] {
+        for command in [PowerAction::Stop.command_for(primary.clone()), PowerAction::Start.command_for(primary)] {
             self.send(&command);
             self.until_idle().await;
         }
@@ -241,12 +241,12 @@ impl<R: Runtime> OracleRun<R> {
 
     /// What is refused has not happened.
     fn send(&mut self, command: &Command) {
-        if admit(self.harness.model(), command).is_ok() {
+        if check_admission(self.harness.model(), command).is_ok() {
             println!("{:8.3} {command}", self.harness.session.now().0 as f64 / 1e6);
             if let Command::Node(NodeCommand::PauseReplay(node)) = command {
                 self.ordered.insert(node.to_string());
             }
-            self.harness.session.submit(command.clone(), Origin::User);
+            self.harness.session.submit(command.clone(), CommandOrigin::User);
         }
     }
 
@@ -292,7 +292,7 @@ impl<R: Runtime> OracleRun<R> {
             let since = self.harness.session.now();
             let still = last.elapsed().as_millis() as u64;
             let model = self.harness.model();
-            match repair::next(model, still).filter(|c| admit(model, c).is_ok()) {
+            match repair::next_repair_command(model, still).filter(|c| check_admission(model, c).is_ok()) {
                 Some(command) => {
                     self.send(&command);
                     last = Instant::now();

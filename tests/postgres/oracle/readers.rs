@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use replab::model::Model;
 use replab::model::basics::terms::CommitLevel;
-use replab::model::commands::{Origin, Rate};
+use replab::model::commands::{CommandOrigin, Rate};
 use replab::model::lab::messages::WriterPlan;
 use replab::model::nodes::topology::Topology;
 use replab::model::work::readers::ReadStats;
@@ -98,7 +98,7 @@ struct ReadSnapshotPair<'a> {
 }
 
 fn answering(model: Model) -> BTreeSet<String> {
-    model.nodes.iter().filter(|node| node.answers()).map(|node| node.name.to_string()).collect()
+    model.nodes.iter().filter(|node| node.is_responding()).map(|node| node.name.to_string()).collect()
 }
 
 /// Asks the servers, lets clients read by this route, and asks the servers again.
@@ -107,9 +107,9 @@ pub async fn capture<R: Runtime>(harness: &mut Harness<R>, route: &str) -> ReadC
     let answered = answering(harness.model());
     // Earlier counts belong to another check.
     let readers = format!("readers 4 at 400/s from {route}").parse().expect("a command");
-    harness.session.submit(readers, Origin::User);
+    harness.session.submit(readers, CommandOrigin::User);
     let end = Instant::now() + READ_WITHIN;
-    harness.until_true("reads", |m| m.readers.all().reads >= ENOUGH || Instant::now() > end).await;
+    harness.until_true("reads", |m| m.readers.total_stats().reads >= ENOUGH || Instant::now() > end).await;
     let model = harness.model();
     let claims = ReadClaims {
         route: route.to_owned(),
@@ -119,7 +119,7 @@ pub async fn capture<R: Runtime>(harness: &mut Harness<R>, route: &str) -> ReadC
         nodes: model.readers.nodes.iter().map(|(node, tally)| (node.to_string(), tally.clone())).collect(),
     };
     let after = snapshot_with(harness, QUERY).await;
-    harness.session.submit("readers off".parse().expect("a command"), Origin::User);
+    harness.session.submit("readers off".parse().expect("a command"), CommandOrigin::User);
     ReadCapture { before, claims, after }
 }
 
@@ -246,7 +246,7 @@ async fn assert_detected<R: Runtime>(harness: &mut Harness<R>, route: &str, case
 /// Checks that mismatches injected into the read metrics are detected.
 pub async fn injected_mismatches_are_detected() {
     let writer = WriterPlan { clients: 2, rate: Rate::PerSecond(100), ..WriterPlan::default() };
-    let Some(mut harness) = Harness::of_processes(Topology::primary_with(2), writer).await else { return };
+    let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(2), writer).await else { return };
     harness.command("sync first 1 (s1, s2)").await;
     harness.command("commit remote_apply").await;
     harness.until_true("writes", |m| m.ledger.counts().acked >= 50).await;

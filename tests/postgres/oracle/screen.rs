@@ -73,7 +73,7 @@ pub const BACKEND_QUERY: &str =
 
 fn asked(model: Model, quantity: &str, of: &NodeName) -> Option<String> {
     let row = QUANTITIES.iter().find(|q| q.name == quantity).unwrap_or_else(|| panic!("there is no {quantity}"));
-    match row.now(model, Some(of)) {
+    match row.current_value(model, Some(of)) {
         QuantityValue::Unknown => None,
         value => Some(value.to_string()),
     }
@@ -81,10 +81,10 @@ fn asked(model: Model, quantity: &str, of: &NodeName) -> Option<String> {
 
 impl Screen {
     pub fn of(model: Model) -> Self {
-        let server = model.serving().map(ToString::to_string);
+        let server = model.write_target_name().map(ToString::to_string);
         Self {
             nodes: model.nodes.iter().map(|n| node(model, n)).collect(),
-            rule: server.clone().zip(model.serving_rule_text().map(str::to_owned)),
+            rule: server.clone().zip(model.write_target_rule_text().map(str::to_owned)),
             words: model.describe_rule(),
             waits: server.map_or_else(Vec::new, |server| waits(model, &server)),
             sessions: model.shared.sessions.iter().map(|(name, s)| session(name, s)).collect(),
@@ -108,7 +108,7 @@ fn node(model: Model, node: &Node) -> NodeClaims {
     };
     NodeClaims {
         name: node.name.to_string(),
-        answers: node.answers(),
+        answers: node.is_responding(),
         sampled_us: node.seen.map_or(0, |seen| seen.0.saturating_sub(took)),
         role: ask("role"),
         timeline: ask("timeline").and_then(|t| t.parse().ok()),
@@ -140,7 +140,7 @@ fn waits(model: Model, server: &str) -> Vec<WaitClaims> {
         let named = model.blocked_commits().into_iter().find(|named| named.listed && named.client == who(w))?;
         Some(WaitClaims { server: server.to_owned(), pid: w.pid, age_ms: named.age_us / 1_000, on: on.clone() })
     };
-    model.waiting().iter().filter_map(reported).collect()
+    model.commits_awaiting_standby().iter().filter_map(reported).collect()
 }
 
 fn session(name: &NodeName, session: &replab::model::nodes::sql_sessions::SqlSessionStatus) -> SessionClaims {
@@ -148,7 +148,7 @@ fn session(name: &NodeName, session: &replab::model::nodes::sql_sessions::SqlSes
     SessionClaims {
         name: name.to_string(),
         node: session.node.to_string(),
-        word: session.word().to_owned(),
+        word: session.state_label().to_owned(),
         pid: value(0).and_then(|v| v.parse().ok()),
         backend_start: value(1),
     }

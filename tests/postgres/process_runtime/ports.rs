@@ -16,7 +16,7 @@ use tokio::time::sleep;
 async fn taken_port_is_replaced_and_reported() {
     let Some(lab) = lab().await else { return };
     let node = name("n1");
-    let mut events = lab.runtime.events().expect("the stream");
+    let mut events = lab.runtime.take_event_receiver().expect("the stream");
     lab.create(&node).await;
     lab.start(&node).await;
     lab.runtime.kill(&node).await.expect("killed");
@@ -44,10 +44,10 @@ async fn taken_port_is_replaced_and_reported() {
 async fn unexpected_exit_is_detected_and_explained() {
     let Some(lab) = lab().await else { return };
     let node = name("n1");
-    let mut events = lab.runtime.events().expect("the stream");
+    let mut events = lab.runtime.take_event_receiver().expect("the stream");
     lab.create(&node).await;
     let wrong = NodeFile { path: NodePath::Data("postgresql.auto.conf".to_owned()), text: "no_such = 1\n".to_owned() };
-    lab.runtime.put(&node, &[wrong]).await.expect("written");
+    lab.runtime.write_files(&node, &[wrong]).await.expect("written");
     lab.runtime.start(&node).await.expect("the process is there");
     let (mut reported, mut states) = (String::new(), Vec::new());
     while states.len() < 2 || !reported.contains("no_such") {
@@ -86,9 +86,11 @@ async fn port_taken_during_startup_is_replaced() {
     // A child that another test made while the script was being written holds it open until it becomes another program.
     let busy = |e: std::io::Error| e.kind() == std::io::ErrorKind::ExecutableFileBusy;
     while std::process::Command::new(bin.join("postgres")).arg("--version").output().is_err_and(busy) {}
-    let lab = lab_of(owner::current(owner::new_lab_id()), Programs::find(Some(&bin), None).expect("programs")).await;
+    let lab =
+        lab_of(owner::this_process_as_owner(owner::new_lab_id()), Programs::find(Some(&bin), None).expect("programs"))
+            .await;
     let node = name("n1");
-    let mut events = lab.runtime.events().expect("the stream");
+    let mut events = lab.runtime.take_event_receiver().expect("the stream");
     lab.create(&node).await;
     let first = lab.address(&node).await;
     fs::write(&text, "").expect("the trigger file");

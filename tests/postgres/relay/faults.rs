@@ -20,7 +20,7 @@ async fn a_cut_is_silence_both_ways_with_no_reset() {
     near.write_all(b"before").await.unwrap();
     let mut buffer = [0; 64];
     assert_eq!(far.read(&mut buffer).await.unwrap(), 6);
-    relay.set(RelayFaults::cut());
+    relay.set_faults(RelayFaults::cut());
     near.write_all(b"up").await.unwrap();
     far.write_all(b"down").await.unwrap();
     let quiet = Duration::from_millis(150);
@@ -29,7 +29,7 @@ async fn a_cut_is_silence_both_ways_with_no_reset() {
     let mut late = TcpStream::connect(relay.address()).await.unwrap();
     late.write_all(b"hello").await.unwrap();
     assert!(timeout(quiet, late.read(&mut buffer)).await.is_err(), "a new connection got an answer");
-    relay.set(RelayFaults::default());
+    relay.set_faults(RelayFaults::default());
     assert_eq!(far.read(&mut buffer).await.unwrap(), 2);
     assert_eq!(near.read(&mut buffer).await.unwrap(), 4);
 }
@@ -37,11 +37,11 @@ async fn a_cut_is_silence_both_ways_with_no_reset() {
 #[tokio::test]
 async fn close_during_a_cut_is_delivered_after_the_heal() {
     let (relay, mut near, far) = connection().await;
-    relay.set(RelayFaults::cut());
+    relay.set_faults(RelayFaults::cut());
     drop(far);
     let mut buffer = [0; 8];
     assert!(timeout(Duration::from_millis(150), near.read(&mut buffer)).await.is_err());
-    relay.set(RelayFaults::default());
+    relay.set_faults(RelayFaults::default());
     assert_eq!(near.read(&mut buffer).await.unwrap_or(0), 0);
 }
 
@@ -53,13 +53,13 @@ async fn data_in_flight_is_lost_on_hang_up() {
         DirectionFaults { cut: true, ..DirectionFaults::default() },
     ] {
         let (relay, mut near, mut far) = connection().await;
-        relay.set(RelayFaults { up: DirectionFaults::default(), down: lane });
+        relay.set_faults(RelayFaults { up: DirectionFaults::default(), down: lane });
         far.write_all(&bytes(1, 60_000)).await.unwrap();
         drop(far);
-        relay.hang_up();
+        relay.close_all_connections();
         if lane.cut {
             assert!(timeout(QUIET, near.read(&mut [0])).await.is_err(), "it was heard of through a cut");
-            relay.set(RelayFaults::default());
+            relay.set_faults(RelayFaults::default());
         }
         let mut got = Vec::new();
         // A reset says the same as an end.
@@ -73,7 +73,7 @@ async fn one_way_is_cut_and_the_other_carries() {
     for (up, down) in [(true, false), (false, true)] {
         let (relay, mut near, mut far) = connection().await;
         let lane = |cut| DirectionFaults { cut, ..DirectionFaults::default() };
-        relay.set(RelayFaults { up: lane(up), down: lane(down) });
+        relay.set_faults(RelayFaults { up: lane(up), down: lane(down) });
         near.write_all(b"u").await.unwrap();
         far.write_all(b"d").await.unwrap();
         assert_eq!((receives(&mut far, b'u', !up).await, receives(&mut near, b'd', !down).await), (!up, !down));
@@ -81,7 +81,7 @@ async fn one_way_is_cut_and_the_other_carries() {
         let mut more = TcpStream::connect(relay.address()).await.unwrap();
         assert!(timeout(QUIET, more.read(&mut [0])).await.is_err(), "a new connection got an answer");
         assert_eq!(relay.stats().open, 2);
-        relay.set(RelayFaults::default());
+        relay.set_faults(RelayFaults::default());
         assert_eq!((receives(&mut far, b'u', up).await, receives(&mut near, b'd', down).await), (up, down));
     }
 }
@@ -90,14 +90,14 @@ async fn one_way_is_cut_and_the_other_carries() {
 #[tokio::test]
 async fn close_propagates_only_in_the_open_direction() {
     let (relay, mut near, far) = connection().await;
-    relay.set(RelayFaults {
+    relay.set_faults(RelayFaults {
         up: DirectionFaults { cut: true, ..DirectionFaults::default() },
         down: DirectionFaults::default(),
     });
     drop(far);
     assert_eq!(timeout(TIMEOUT, near.read(&mut [0])).await.expect("the end comes").unwrap_or(0), 0);
     let (relay, near, mut far) = connection().await;
-    relay.set(RelayFaults {
+    relay.set_faults(RelayFaults {
         up: DirectionFaults { cut: true, ..DirectionFaults::default() },
         down: DirectionFaults::default(),
     });
@@ -111,7 +111,7 @@ async fn refused_connections_are_reset() {
     let refuse = DirectionFaults { refuse: true, ..DirectionFaults::default() };
     near.write_all(b"x").await.unwrap();
     assert!(receives(&mut far, b'x', true).await);
-    relay.set(RelayFaults { up: refuse, down: DirectionFaults::default() });
+    relay.set_faults(RelayFaults { up: refuse, down: DirectionFaults::default() });
     let mut buffer = [0; 8];
     assert!(is_reset(&far.read(&mut buffer).await), "the open connection's upstream");
     assert!(is_reset(&near.read(&mut buffer).await), "the open connection");
@@ -121,10 +121,10 @@ async fn refused_connections_are_reset() {
     };
     assert!(is_reset(&late.await), "a new one");
     // Behind a cut it isn't noticed.
-    relay.set(RelayFaults { up: DirectionFaults { cut: true, ..refuse }, down: DirectionFaults::default() });
+    relay.set_faults(RelayFaults { up: DirectionFaults { cut: true, ..refuse }, down: DirectionFaults::default() });
     let mut silent = TcpStream::connect(relay.address()).await.unwrap();
     assert!(timeout(QUIET, silent.read(&mut buffer)).await.is_err());
-    relay.set(RelayFaults { up: refuse, down: DirectionFaults::default() });
+    relay.set_faults(RelayFaults { up: refuse, down: DirectionFaults::default() });
     assert!(is_reset(&silent.read(&mut buffer).await));
     // The reset comes before the relay has counted it.
     let counted = async {
@@ -149,11 +149,11 @@ async fn a_connection_expires_so_long_after_it_was_opened() {
     let opened = Instant::now();
     let expire = DirectionFaults { expires_us: Some(LIFE.as_micros() as u64), ..DirectionFaults::default() };
     // The reverse direction belongs to connections that the other side opens.
-    relay.set(RelayFaults { up: DirectionFaults::default(), down: expire });
+    relay.set_faults(RelayFaults { up: DirectionFaults::default(), down: expire });
     assert!(timeout(LIFE + QUIET, near.read(&mut [0; 8])).await.is_err());
-    relay.set(RelayFaults { up: DirectionFaults { cut: true, ..expire }, down: DirectionFaults::default() });
+    relay.set_faults(RelayFaults { up: DirectionFaults { cut: true, ..expire }, down: DirectionFaults::default() });
     assert!(timeout(QUIET, near.read(&mut [0; 8])).await.is_err(), "behind a cut the peer isn't notified");
-    relay.set(RelayFaults { up: expire, down: DirectionFaults::default() });
+    relay.set_faults(RelayFaults { up: expire, down: DirectionFaults::default() });
     assert!(is_reset(&near.read(&mut [0; 8]).await), "one that is too old already");
     assert!(is_reset(&far.read(&mut [0; 8]).await), "its upstream");
     assert!(opened.elapsed() >= LIFE);
@@ -174,7 +174,7 @@ async fn latency(from: &mut TcpStream, to: &mut TcpStream) -> u128 {
 #[tokio::test]
 async fn a_delay_adds_latency_and_no_more() {
     let (relay, mut near, mut far) = connection().await;
-    relay.set(RelayFaults { up: slow(60, 0), down: slow(120, 20) });
+    relay.set_faults(RelayFaults { up: slow(60, 0), down: slow(120, 20) });
     // Never less than the delay; a moment in which the machine had other things to do may come on top.
     let (mut ups, mut downs) = (Vec::new(), Vec::new());
     for _ in 0..5 {
@@ -209,10 +209,10 @@ async fn a_delay_adds_latency_and_no_more() {
 #[tokio::test]
 async fn heal_flushes_delayed_data() {
     let (relay, mut near, mut far) = connection().await;
-    relay.set(RelayFaults { up: slow(30_000, 0), down: DirectionFaults::default() });
+    relay.set_faults(RelayFaults { up: slow(30_000, 0), down: DirectionFaults::default() });
     near.write_all(b"abc").await.unwrap();
     assert!(timeout(QUIET, far.read(&mut [0; 3])).await.is_err());
-    relay.set(RelayFaults::default());
+    relay.set_faults(RelayFaults::default());
     let mut got = [0; 3];
     timeout(Duration::from_secs(1), far.read_exact(&mut got)).await.expect("it comes").unwrap();
     assert_eq!(&got, b"abc");
@@ -223,7 +223,7 @@ async fn throttle_is_shared_by_all_connections() {
     const RATE: u64 = 1_000_000;
     let listener = TcpListener::bind(ANY).await.unwrap();
     let (relay, _tx) = relay_to(Some(listener.local_addr().unwrap()));
-    relay.set(RelayFaults {
+    relay.set_faults(RelayFaults {
         up: DirectionFaults { rate: Some(RATE), ..DirectionFaults::default() },
         down: DirectionFaults::default(),
     });

@@ -117,7 +117,7 @@ pub fn waiting_election() -> Lab {
         Handover { op: id, kind, old: Some(name("p")), started_at: at(190.0), exact: true, ..Handover::default() };
     (handover.detected, handover.waits_for) = (Some(at(190.1)), vec!["s2".to_owned()]);
     model.groups[0].handovers.push(handover);
-    model.shared.ops.insert(id, op(Some("failover".parse().unwrap()), Origin::Lab, 190.1));
+    model.shared.ops.insert(id, op(Some("failover".parse().unwrap()), CommandOrigin::Lab, 190.1));
     model
 }
 
@@ -226,7 +226,7 @@ pub fn left_on_the_old_primary() -> Lab {
     "ANY 1 (s1, s2)".clone_into(&mut p.settings.synchronous_standby_names);
     let silent = |s| SenderRow { reply_age_us: Some(4_000_000), ..sender(s, "quorum", [0, 8_704, 8_704, 8_704]) };
     p.senders = ["s1", "s2"].map(silent).to_vec();
-    let pairs = "p | s1 s2".parse::<LinkSelector>().unwrap().pairs(model.groups[0].names());
+    let pairs = "p | s1 s2".parse::<LinkSelector>().unwrap().directed_pairs(model.groups[0].node_names());
     model.shared.links.inject(pairs, LinkFaultKind::Cut);
     commits_wait(&mut model);
     // Nothing has been written on timeline 2 but its beginning.
@@ -267,7 +267,7 @@ pub fn counting(cut_off: bool) -> Lab {
     let mut model = live(2, "");
     model.groups[0].detector.auto = Some(AutoFailover::default());
     let mut probe = |when: f64, node: &str, role, wal| {
-        model.groups[0].detector.record_probe(
+        model.groups[0].detector.record_probe_is_newly_full(
             at(when),
             &name(node),
             &Probe::Answered { role, wal: Lsn(wal), streams: true },
@@ -283,7 +283,7 @@ pub fn counting(cut_off: bool) -> Lab {
         for (node, role) in standbys {
             probe(192.4, node, role, WAL);
         }
-        let pairs = "p | s1 s2".parse::<LinkSelector>().unwrap().pairs(model.groups[0].names());
+        let pairs = "p | s1 s2".parse::<LinkSelector>().unwrap().directed_pairs(model.groups[0].node_names());
         model.shared.links.inject(pairs, LinkFaultKind::Cut);
         for sender in &mut last_sample(&mut model, "p").senders {
             sender.reply_age_us = Some(1_400_000);

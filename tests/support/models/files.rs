@@ -41,7 +41,7 @@ pub fn with_files(mut model: Lab) -> Lab {
             "standby.signal",
             "",
             "an empty file",
-            "That it is there makes the server a standby.",
+            "The presence of this file makes the server a standby.",
             "Write-Ahead Log",
             "",
         ]),

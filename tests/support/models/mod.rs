@@ -4,7 +4,7 @@
 
 use replab::model::basics::ids::OpId;
 use replab::model::basics::terms::{CommitLevel, SyncState};
-use replab::model::commands::{Origin, Rate};
+use replab::model::commands::{CommandOrigin, Rate};
 use replab::model::failover::detector::{AutoFailover, FailoverCause, Probe};
 use replab::model::failover::handover::{Handover, HandoverKind, Timeline};
 use replab::model::lab::journal::{Actor, JournalEntry, Tone};
@@ -126,7 +126,7 @@ fn blank(topology: Topology) -> Lab {
 }
 
 pub fn starting() -> Lab {
-    let mut model = blank(Topology::primary_with(2));
+    let mut model = blank(Topology::primary_with_standbys(2));
     model.shared.phase = "starting p".into();
     model.groups[0].nodes[0].phase = Some("starting the server".into());
     model.groups[0].nodes[0].state = NodeState::Running;
@@ -155,7 +155,7 @@ fn counted(rule: &str, standby: &str) -> &'static str {
 
 /// A running lab: p with standbys, a rule, and no writes.
 pub fn live(standbys: u32, rule: &str) -> Lab {
-    let mut model = blank(Topology::primary_with(standbys));
+    let mut model = blank(Topology::primary_with_standbys(standbys));
     model.shared.stage = LabStage::Live;
     model.shared.now = at(192.4);
     model.shared.postgres = "18.6".into();
@@ -342,11 +342,11 @@ pub fn busy() -> Lab {
         ..Node::new(name("s4"), Some(name("p")))
     });
     let command = Some("add s4".parse().unwrap());
-    model.shared.ops.insert(OpId(9), op(command, Origin::User, 190.2));
+    model.shared.ops.insert(OpId(9), op(command, CommandOrigin::User, 190.2));
     model
 }
 
-fn op(command: Option<replab::model::commands::Command>, origin: Origin, since: f64) -> Op {
+fn op(command: Option<replab::model::commands::Command>, origin: CommandOrigin, since: f64) -> Op {
     Op { command, origin, since: at(since), ..Op::default() }
 }
 
@@ -360,7 +360,7 @@ pub fn links() -> Lab {
         ("client p", LinkFaultKind::Slow(LinkDelay::new(40_000, 0).unwrap())),
     ];
     for (which, link_fault) in faults {
-        let pairs = which.parse::<LinkSelector>().unwrap().pairs(model.groups[0].names());
+        let pairs = which.parse::<LinkSelector>().unwrap().directed_pairs(model.groups[0].node_names());
         model.shared.links.inject(pairs, link_fault);
     }
     model.shared.traffic = vec![Traffic {
@@ -379,7 +379,7 @@ pub fn links() -> Lab {
 /// s1 is isolated, and a link to a former standby of it is refused.
 pub fn isolated() -> Lab {
     let mut model = live(3, "ANY 1 (s1, s2, s3)");
-    let all = LinkSelector::Of(end("s1")).pairs(model.groups[0].names());
+    let all = LinkSelector::Of(end("s1")).directed_pairs(model.groups[0].node_names());
     model.shared.links.inject(all, LinkFaultKind::Cut);
     model.shared.links.inject(vec![(end("s2"), end("p")), (end("p"), end("s2"))], LinkFaultKind::Refuse);
     last_sample(&mut model, "p").senders.retain(|s| s.name != "s2");

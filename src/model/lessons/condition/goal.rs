@@ -5,11 +5,14 @@ use crate::model::{Model, Stamp};
 
 impl Condition {
     /// What is to be reached, and until then the present value if it is known: "a rule is set (now: off)".
-    pub fn as_goal(&self, model: Model) -> String {
-        let (holds, value) =
-            if self.metric.belongs_to(model) { self.check(model) } else { (false, QuantityValue::Unknown) };
-        let wanted = self.metric.of_group(self.describe_target());
-        let read_at = self.metric.read_at(model).map(Stamp::clock);
+    pub fn describe_as_goal(&self, model: Model) -> String {
+        let (holds, value) = if self.metric.belongs_to_group(model) {
+            self.holds_with_value(model)
+        } else {
+            (false, QuantityValue::Unknown)
+        };
+        let wanted = self.metric.prefix_with_group_name(self.describe_target());
+        let read_at = self.metric.last_measured_at(model).map(Stamp::format_elapsed);
         if holds {
             // It may be out of date by now.
             return read_at.map_or(wanted.clone(), |clock| format!("{wanted}, at {clock}"));
@@ -23,7 +26,7 @@ impl Condition {
 
     fn describe_target(&self) -> String {
         let value = self.metric.quantity.format_rounded(&self.value);
-        let words = match (self.quantity(), self.cmp, value.as_str()) {
+        let words = match (self.quantity_name(), self.cmp, value.as_str()) {
             ("rule", Comparison::Ne, "off") => return "a rule is set".to_owned(),
             ("rule", Comparison::Eq, "off") => return "no rule is set".to_owned(),
             ("verdict", Comparison::Eq, "sound") => return "no guaranteed write is lost".to_owned(),
@@ -66,7 +69,7 @@ mod tests {
             ("lost <= 20", "acknowledged writes that are lost: at most 20 (at 01:12: 81)"),
             ("lost = 81", "acknowledged writes that are lost: 81, at 01:12"),
         ] {
-            assert_eq!(condition.parse::<Condition>().unwrap().as_goal(model.first()), expected);
+            assert_eq!(condition.parse::<Condition>().unwrap().describe_as_goal(model.first_group()), expected);
         }
     }
 }

@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::aliases::{recorded_spelling, standard_name};
-use crate::model::commands::nearest;
+use crate::model::basics::aliases::{resolve_alias, spelling_for_recordings};
+use crate::model::commands::closest_spelling;
 use crate::model::lessons::condition::quantities::{ArgumentKind, QUANTITIES, Quantity, QuantityValue};
 use crate::model::lessons::condition::{ConditionError, words};
 use crate::model::nodes::topology::GroupName;
@@ -25,32 +25,36 @@ pub struct Metric {
 
 impl Metric {
     /// Its value now.
-    pub fn now(&self, model: Model) -> QuantityValue {
-        self.quantity.now(model, self.of.as_ref())
+    pub fn current_value(&self, model: Model) -> QuantityValue {
+        self.quantity.current_value(model, self.of.as_ref())
     }
 
     /// A value in words, such as "s1 is 28 kB behind".
     pub fn describe(&self, value: &QuantityValue) -> String {
-        self.of_group(self.quantity.describe(self.of.as_ref(), value))
+        self.prefix_with_group_name(self.quantity.describe(self.of.as_ref(), value))
     }
 
     /// A sentence about it, after the name of the group where the lab has several.
-    pub(super) fn of_group(&self, sentence: String) -> String {
+    pub(super) fn prefix_with_group_name(&self, sentence: String) -> String {
         if let Some(group) = &self.group { format!("{group}: {sentence}") } else { sentence }
     }
 
     /// Its value now, in words; one that isn't live comes with its time. A group doesn't know the metrics of another one.
     pub fn describe_current(&self, model: Model) -> String {
-        let words = self.describe(&if self.belongs_to(model) { self.now(model) } else { QuantityValue::Unknown });
-        match self.read_at(model) {
-            Some(at) => format!("{words}, at {}", at.clock()),
+        let words = self.describe(&if self.belongs_to_group(model) {
+            self.current_value(model)
+        } else {
+            QuantityValue::Unknown
+        });
+        match self.last_measured_at(model) {
+            Some(at) => format!("{words}, at {}", at.format_elapsed()),
             None => words,
         }
     }
 
     /// When its value was read, if it isn't live: by the last `verify`, or by the last comparison of two copies.
-    pub fn read_at(&self, model: Model) -> Option<Stamp> {
-        let verified = model.verification.as_ref().filter(|_| self.belongs_to(model)).map(|read| read.at);
+    pub fn last_measured_at(&self, model: Model) -> Option<Stamp> {
+        let verified = model.verification.as_ref().filter(|_| self.belongs_to_group(model)).map(|read| read.at);
         match self.quantity.name {
             "copies" => model.shared.copies.as_ref().map(|_| model.shared.compared_at),
             // Only `verify` finds these out.
@@ -61,13 +65,13 @@ impl Metric {
     }
 
     /// Whether it is a metric of this group.
-    pub fn belongs_to(&self, model: Model) -> bool {
+    pub fn belongs_to_group(&self, model: Model) -> bool {
         let of_another = self.group.is_some() && self.group != model.group_name;
         let not_here = model.group_name.is_some() && self.node().is_some_and(|name| model.node(name).is_none());
         !of_another && !not_here
     }
 
-    pub fn quantity(&self) -> &'static str {
+    pub fn quantity_name(&self) -> &'static str {
         self.quantity.name
     }
 
@@ -85,7 +89,7 @@ impl fmt::Display for Metric {
 
 impl From<Metric> for String {
     fn from(metric: Metric) -> Self {
-        recorded_spelling(&metric.to_string())
+        spelling_for_recordings(&metric.to_string())
     }
 }
 
@@ -106,14 +110,14 @@ impl FromStr for Metric {
             None => (text.trim(), None),
         };
         let quantity =
-            QUANTITIES.iter().find(|q| q.name == standard_name(name)).ok_or_else(|| unknown_quantity(name))?;
+            QUANTITIES.iter().find(|q| q.name == resolve_alias(name)).ok_or_else(|| unknown_quantity(name))?;
         let named = |of: &str| of.parse::<NodeName>().map_err(|e| ConditionError(e.to_string()));
         let group = of.filter(|_| quantity.of == ArgumentKind::Lab).map(named).transpose()?;
         let of = match (quantity.of, of) {
             (ArgumentKind::Lab, _) => None,
             (ArgumentKind::Node, Some(node)) => Some(named(node)?),
             (ArgumentKind::Case, Some(case)) => Some(named(case)?),
-            (ArgumentKind::Session, Some(session)) => Some(words::session(session).map_err(ConditionError)?),
+            (ArgumentKind::Session, Some(session)) => Some(words::parse_session_name(session).map_err(ConditionError)?),
             (ArgumentKind::Node, None) => return Err(ConditionError(format!("`{name}` needs a node: {name}(s1)"))),
             (ArgumentKind::Case, None) => {
                 return Err(ConditionError(format!("`{name}` needs a case that `compare` measures: {name}(copy)")));
@@ -131,7 +135,7 @@ pub(super) fn syntax_error() -> ConditionError {
 }
 
 fn unknown_quantity(name: &str) -> ConditionError {
-    ConditionError(match nearest(name, QUANTITIES.iter().map(|q| q.name)) {
+    ConditionError(match closest_spelling(name, QUANTITIES.iter().map(|q| q.name)) {
         Some(near) => format!("there is no quantity `{name:.30}`; did you mean `{near}`?"),
         None => format!("there is no quantity `{name:.30}`; docs/scenario-format.md lists them"),
     })

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::model::basics::terms::{Stream, SyncState, WalStatus};
-use crate::model::basics::text::size;
+use crate::model::basics::text::format_bytes;
 use crate::model::basics::units::Dimension;
 use crate::model::failover::handover::PhaseTimes;
 use crate::model::failover::lineage::Rejoined;
@@ -63,7 +63,7 @@ pub enum ArgumentKind {
 
 impl ArgumentKind {
     /// What must stand in the parentheses; None if nothing must.
-    pub fn word(self) -> Option<&'static str> {
+    pub fn placeholder_name(self) -> Option<&'static str> {
         match self {
             Self::Lab => None,
             Self::Node => Some("node"),
@@ -106,17 +106,17 @@ impl Quantity {
     pub fn format_value(&self, value: &QuantityValue) -> String {
         match (value, self.dimension) {
             (QuantityValue::Number(_), Dimension::Time) => format!("{value} ms"),
-            (QuantityValue::Number(n), Dimension::Bytes) => size(n.max(0.0) as u64),
+            (QuantityValue::Number(n), Dimension::Bytes) => format_bytes(n.max(0.0) as u64),
             _ => value.to_string(),
         }
     }
 
     /// A value in a sentence for the screen.
-    pub fn describe(&self, of: Option<&NodeName>, value: &QuantityValue) -> String {
-        if let (QuantityValue::Unknown, Some(of), false) = (value, of, self.template.contains(": #")) {
+    pub fn describe(&self, argument: Option<&NodeName>, value: &QuantityValue) -> String {
+        if let (QuantityValue::Unknown, Some(of), false) = (value, argument, self.template.contains(": #")) {
             return format!("{} of {of}: unknown", self.name.replace('_', " "));
         }
-        self.fill_template(of, &self.format_rounded(value))
+        self.fill_template(argument, &self.format_rounded(value))
     }
 
     /// A value alone, for the screen: rounded, with its unit.
@@ -132,33 +132,33 @@ impl Quantity {
     }
 
     /// Its sentence with these words as the value.
-    pub(super) fn fill_template(&self, of: Option<&NodeName>, value: &str) -> String {
+    pub(super) fn fill_template(&self, argument: Option<&NodeName>, value: &str) -> String {
         match (self.name, value) {
             ("copies", "converged") => return "converged: the two copies have the same rows".to_owned(),
             ("copies", "diverged") => return "diverged: the two copies have different rows".to_owned(),
             _ => {}
         }
-        let of = of.map_or("", |name| name.as_str());
+        let of = argument.map_or("", |name| name.as_str());
         // A case is named by words, with `_` between them.
         let of = if self.of == ArgumentKind::Case { of.replace('_', " ") } else { of.to_owned() };
         self.template.replace('@', &of).replace('#', value)
     }
 
     /// Its value now; `of` is the node, session or case argument.
-    pub fn now(&self, model: Model, of: Option<&NodeName>) -> QuantityValue {
+    pub fn current_value(&self, model: Model, argument: Option<&NodeName>) -> QuantityValue {
         match self.read {
             ValueReader::Lab(read) => read(model),
-            ValueReader::Node(read) => match (of.and_then(|name| model.node(name)), self.name) {
+            ValueReader::Node(read) => match (argument.and_then(|name| model.node(name)), self.name) {
                 (Some(node), _) => read(model, node),
-                (None, "state") => text("gone"),
-                (None, "reachable") => yes_no(false),
+                (None, "state") => text_or_unknown("gone"),
+                (None, "reachable") => yes_no_value(false),
                 (None, _) => QuantityValue::Unknown,
             },
             ValueReader::Session(read) => {
-                of.and_then(|n| model.shared.sessions.get(n)).map_or(QuantityValue::Unknown, read)
+                argument.and_then(|n| model.shared.sessions.get(n)).map_or(QuantityValue::Unknown, read)
             }
             ValueReader::Case(column) => {
-                number(of.and_then(|name| find_value(&model.shared.comparisons, name, column)))
+                number_or_unknown(argument.and_then(|name| find_value(&model.shared.comparisons, name, column)))
             }
         }
     }
@@ -172,97 +172,97 @@ macro_rules! quantities {
 }
 
 quantities! {
-    "state" Node Text "@ is #" "created, running, frozen, down, gone or unknown" => |_, n| text(state_word(n));
-    "role" Node Text "@ is a #" "primary or standby, by its last answer" => |_, n| text(sample(n).map(|s| match s.role { Role::Primary => "primary", Role::Standby => "standby" }));
-    "link" Node Text "link of @: #" "streaming, catchup, last-known, disconnected or forked, as its upstream has it" => |m, n| text(link_word(&m.standby_status(n).link));
-    "sync_state" Node Text "@ in the rule: #" "async, potential, sync or quorum" => |m, n| text(m.standby_status(n).sync_state.map(SyncState::word));
-    "replay_lag" Node Bytes "@ is # behind" "bytes that replay is behind the upstream" => |m, n| count(m.standby_status(n).behind);
-    "replay_age" Node Time "@ is behind by a time of #" "time that replay is behind the upstream" => |m, n| number(m.standby_status(n).lag_us.map(|us| us as f64 / 1e3));
-    "sender_gives_up" Node Time "the WAL sender of @ times out in #" "time until its upstream gives up on the silent standby (wal_sender_timeout)" => |m, n| count(m.sender_countdown(n).and_then(|c| c.left_ms()));
-    "receiver_gives_up" Node Time "@ gives up on its upstream in #" "time until the standby gives up on its silent upstream (wal_receiver_timeout)" => |m, n| count(m.receiver_countdown(n).and_then(|c| c.left_ms()));
-    "slot_status" Node Text "slot of @: #" "wal_status of its slot on its upstream: reserved, extended, unreserved or lost" => |m, n| text(slot(m, n).and_then(|s| s.row.wal_status).map(WalStatus::word));
-    "slot_kept" Node Bytes "the slot of @ keeps # of WAL" "WAL that its slot on its upstream holds back" => |m, n| count(slot(m, n).and_then(|s| s.kept()));
-    "slot_safe" Node Bytes "WAL until the slot of @ may be lost: #" "WAL that may still be written before its slot may be lost (safe_wal_size)" => |m, n| number(slot(m, n).and_then(|s| s.row.safe_bytes).map(|bytes| bytes as f64));
-    "ready_slots" Node Count "slots that @ would keep as a primary: #" "copies of subscriptions' slots on the standby that would outlast its promotion (PostgreSQL 17 and later)" => |_, n| count(sample(n).map(|s| s.slots.iter().filter(|slot| slot.copy == Some(true)).count() as u64));
-    "lsn" Node Text "@ is at #" "where it is in the WAL: written by a primary, replayed by a standby" => |_, n| text(sample(n).map(position).as_deref());
-    "timeline" Node Count "@ is on timeline #" "the timeline it is on" => |_, n| count(sample(n).map(|s| u64::from(s.timeline)));
-    "replay_paused" Node Text "replay on @ is paused: #" "yes or no" => |_, n| sample(n).map_or(QuantityValue::Unknown, |s| yes_no(s.replay_paused));
-    "replay_paused_by" Node Text "replay on @ is paused by: #" "nobody, person (`replay pause`, or its function) or postgresql (a setting is lower than on the primary)" => |m, n| text(sample(n).and_then(|_| paused_by(m, n)));
-    "idle" Node Text "@ is idle: #" "yes when nothing but the heartbeat is written and nothing is behind" => |m, n| yes_no(m.standby_status(n).idle);
-    "reachable" Node Text "@ answers SQL: #" "whether SQL answers" => |_, n| yes_no(n.answers());
-    "streaming" Lab Count "streaming standbys: #" "standbys that stream from the server that the clients write to" => |m| standbys(m, |r| r.link == LinkStatus::Connected(Stream::Streaming));
-    "lagging" Lab Count "standbys that are behind: #" "standbys of that server that have not replayed all that it has written" => |m| standbys(m, |r| r.behind != Some(0));
-    "rule" Lab Text "rule: #" "synchronous_standby_names of the server that the clients write to, or off" => |m| text(m.serving_rule_text().map(|rule| if rule.is_empty() { "off" } else { rule }));
-    "level" Lab Text "synchronous_commit: #" "synchronous_commit of the writer" => |m| text(m.writer.plan.level.word());
-    "waiting" Lab Count "commits that wait: #" "commits that wait for a standby on the server that the clients write to" => |m| count(serving(m).map(|_| m.waiting().len() as u64));
-    "tried" Lab Count "writes tried: #" "writes attempted" => |m| count(m.ledger.counts().tried);
-    "acked" Lab Count "writes acknowledged: #" "writes acknowledged" => |m| count(m.ledger.counts().acked);
-    "warned" Lab Count "writes acknowledged with a warning: #" "writes acknowledged with a warning" => |m| count(m.ledger.counts().acked_with_warning);
-    "failed" Lab Count "writes refused: #" "writes refused" => |m| count(m.ledger.counts().failed);
-    "unknown" Lab Count "writes without an answer: #" "writes without an answer" => |m| count(m.ledger.counts().unknown);
-    "pending" Lab Count "writes in progress: #" "writes in progress" => |m| count(m.ledger.counts().pending);
+    "state" Node Text "@ is #" "created, running, frozen, down, gone or unknown" => |_, n| text_or_unknown(state_word(n));
+    "role" Node Text "@ is a #" "primary or standby, by its last answer" => |_, n| text_or_unknown(fresh_sample_of(n).map(|s| match s.role { Role::Primary => "primary", Role::Standby => "standby" }));
+    "link" Node Text "link of @: #" "streaming, catchup, last-known, disconnected or forked, as its upstream has it" => |m, n| text_or_unknown(link_status_name(&m.standby_status(n).link));
+    "sync_state" Node Text "@ in the rule: #" "async, potential, sync or quorum" => |m, n| text_or_unknown(m.standby_status(n).sync_state.map(SyncState::word));
+    "replay_lag" Node Bytes "@ is # behind" "bytes that replay is behind the upstream" => |m, n| count_or_unknown(m.standby_status(n).behind);
+    "replay_age" Node Time "@ is behind by a time of #" "time that replay is behind the upstream" => |m, n| number_or_unknown(m.standby_status(n).lag_us.map(|us| us as f64 / 1e3));
+    "sender_gives_up" Node Time "the WAL sender of @ times out in #" "time until its upstream gives up on the silent standby (wal_sender_timeout)" => |m, n| count_or_unknown(m.sender_countdown(n).and_then(|c| c.left_ms()));
+    "receiver_gives_up" Node Time "@ gives up on its upstream in #" "time until the standby gives up on its silent upstream (wal_receiver_timeout)" => |m, n| count_or_unknown(m.receiver_countdown(n).and_then(|c| c.left_ms()));
+    "slot_status" Node Text "slot of @: #" "wal_status of its slot on its upstream: reserved, extended, unreserved or lost" => |m, n| text_or_unknown(fresh_slot_of(m, n).and_then(|s| s.row.wal_status).map(WalStatus::word));
+    "slot_kept" Node Bytes "the slot of @ keeps # of WAL" "WAL that its slot on its upstream holds back" => |m, n| count_or_unknown(fresh_slot_of(m, n).and_then(|s| s.retained_wal_bytes()));
+    "slot_safe" Node Bytes "WAL until the slot of @ may be lost: #" "WAL that may still be written before its slot may be lost (safe_wal_size)" => |m, n| number_or_unknown(fresh_slot_of(m, n).and_then(|s| s.row.safe_bytes).map(|bytes| bytes as f64));
+    "ready_slots" Node Count "slots that @ would keep as a primary: #" "copies of subscriptions' slots on the standby that would outlast its promotion (PostgreSQL 17 and later)" => |_, n| count_or_unknown(fresh_sample_of(n).map(|s| s.slots.iter().filter(|slot| slot.copy == Some(true)).count() as u64));
+    "lsn" Node Text "@ is at #" "where it is in the WAL: written by a primary, replayed by a standby" => |_, n| text_or_unknown(fresh_sample_of(n).map(format_wal_position).as_deref());
+    "timeline" Node Count "@ is on timeline #" "the timeline it is on" => |_, n| count_or_unknown(fresh_sample_of(n).map(|s| u64::from(s.timeline)));
+    "replay_paused" Node Text "replay on @ is paused: #" "yes or no" => |_, n| fresh_sample_of(n).map_or(QuantityValue::Unknown, |s| yes_no_value(s.replay_paused));
+    "replay_paused_by" Node Text "replay on @ is paused by: #" "nobody, person (`replay pause`, or its function) or postgresql (a setting is lower than on the primary)" => |m, n| text_or_unknown(fresh_sample_of(n).and_then(|_| who_paused_replay(m, n)));
+    "idle" Node Text "@ is idle: #" "yes when nothing but the heartbeat is written and nothing is behind" => |m, n| yes_no_value(m.standby_status(n).idle);
+    "reachable" Node Text "@ answers SQL: #" "whether SQL answers" => |_, n| yes_no_value(n.is_responding());
+    "streaming" Lab Count "streaming standbys: #" "standbys that stream from the server that the clients write to" => |m| count_standbys_where(m, |r| r.link == LinkStatus::Connected(Stream::Streaming));
+    "lagging" Lab Count "standbys that are behind: #" "standbys of that server that have not replayed all that it has written" => |m| count_standbys_where(m, |r| r.behind != Some(0));
+    "rule" Lab Text "rule: #" "synchronous_standby_names of the server that the clients write to, or off" => |m| text_or_unknown(m.write_target_rule_text().map(|rule| if rule.is_empty() { "off" } else { rule }));
+    "level" Lab Text "synchronous_commit: #" "synchronous_commit of the writer" => |m| text_or_unknown(m.writer.plan.level.word());
+    "waiting" Lab Count "commits that wait: #" "commits that wait for a standby on the server that the clients write to" => |m| count_or_unknown(responsive_write_target(m).map(|_| m.commits_awaiting_standby().len() as u64));
+    "tried" Lab Count "writes tried: #" "writes attempted" => |m| count_or_unknown(m.ledger.counts().tried);
+    "acked" Lab Count "writes acknowledged: #" "writes acknowledged" => |m| count_or_unknown(m.ledger.counts().acked);
+    "warned" Lab Count "writes acknowledged with a warning: #" "writes acknowledged with a warning" => |m| count_or_unknown(m.ledger.counts().acked_with_warning);
+    "failed" Lab Count "writes refused: #" "writes refused" => |m| count_or_unknown(m.ledger.counts().failed);
+    "unknown" Lab Count "writes without an answer: #" "writes without an answer" => |m| count_or_unknown(m.ledger.counts().unknown);
+    "pending" Lab Count "writes in progress: #" "writes in progress" => |m| count_or_unknown(m.ledger.counts().pending);
     "commits_per_s" Lab Count "commits per second: #" "commits that return per second, over the last pulse" => |m| QuantityValue::Number(commits_per_second(m));
-    "p50" Lab Time "median commit latency: #" "median commit latency, over the last pulse" => |m| micros(m.writer.pulse.p50_us);
-    "p99" Lab Time "99th percentile of commit latency: #" "99th percentile of commit latency, over the last pulse" => |m| micros(m.writer.pulse.p99_us);
-    "lost" Lab Count "acknowledged writes that are lost: #" "acknowledged writes that the primary lacked at the last verify" => |m| count(m.verification.as_ref().map(|v| v.lost));
-    "acked_lost" Lab Count "acknowledged writes that are lost: #" "the same as `lost`" => |m| count(m.verification.as_ref().map(|v| v.lost));
-    "stranded" Lab Count "lost writes that another node still has: #" "lost ones that another node still holds" => |m| count(m.verification.as_ref().map(|v| v.stranded));
-    "verdict" Lab Text "guarantees: #" "sound, unknown or broken, at the last verify" => |m| text(m.verification.as_ref().map(|v| v.verdict.word()));
-    "present" Node Count "acknowledged writes on @: #" "acknowledged writes that the node had at the last verify" => |m, n| count(tally(m, n).map(|t| t.present));
-    "missing" Node Count "acknowledged writes that @ lacks: #" "acknowledged writes that the node lacked at the last verify" => |m, n| count(tally(m, n).map(|t| t.missing));
-    "only_on" Node Count "rows that only @ has: #" "rows of the writer that no other primary had, at the last verify with two primaries" => |m, n| count(split_brain_side(m, n).map(|s| ledger::count(&s.only)));
-    "lost_if_it_loses" Node Count "acknowledged rows that only @ has: #" "the acknowledged ones among them: lost when another primary is kept" => |m, n| count(split_brain_side(m, n).map(|s| s.acked_only));
-    "rto" Lab Time "time without writes: #" "from the fault to the first acknowledged write on the new primary, at the last handover" => |m| phase_time(m, |s| s.rto_ms);
-    "detection" Lab Time "time until the fault was noticed: #" "from the fault until it was noticed, at the last handover (switchover: until the old primary was down)" => |m| phase_time(m, |s| s.detection_ms);
-    "election" Lab Time "time of the election: #" "from then until the successor was chosen, fencing included" => |m| phase_time(m, |s| s.election_ms);
-    "promotion" Lab Time "time of the promotion: #" "from then until the successor accepted writes" => |m| phase_time(m, |s| s.promotion_ms);
-    "repoint" Lab Time "time until the others followed: #" "from the promotion until the others followed" => |m| phase_time(m, |s| s.repoint_ms);
-    "handover" Lab Text "last handover: #" "none, waiting (for standbys), running, done or failed: the last failover or switchover" => |m| text(handover_word(m));
-    "waits_for" Lab Text "the election waits for: #" "the standbys that the election waits for" => |m| text(m.handover().map(|h| h.waits_for.join(" ")).as_deref());
-    "primaries" Lab Count "running primaries: #" "running nodes of the cluster that call themselves primary" => |m| count(primaries(m) as u64);
-    "discarded" Node Count "rows discarded when @ rejoined: #" "rows of the writer that only this node had when it last rejoined" => |m, n| count(rejoin(m, n).and_then(|r| r.only.as_ref().ok()).map(ledger::count));
-    "rejoin_method" Node Text "@ rejoined: #" "straight, rewound or rebuilt: how it last rejoined" => |m, n| text(rejoin(m, n).map(|r| r.method.word()));
-    "sql_value" Lab Text "the query returns: #" "the first column of the first row that the last `sql` gave" => |m| text(last_sql(m).and_then(first_value));
-    "sql_rows" Lab Count "rows that the query returns: #" "how many rows the last `sql` gave" => |m| count(last_sql(m).map(row_count));
-    "sqlstate" Lab Text "SQLSTATE: #" "the error code of the last `sql`, or ok" => |m| text(last_sql(m).map(sqlstate));
-    "exam" Lab Text "exam: #" "none, or the last trial of `exam` with running, passed, failed or skipped: `exam = cut passed`" => |m| m.shared.exam.as_ref().map_or(text("none"), |(trial, grade, _)| QuantityValue::Text(format!("{trial} {}", grade.word())));
-    "exam_reason" Lab Text "the exam says: #" "why that trial ended so" => |m| text(m.shared.exam.as_ref().map(|(.., why)| why.as_str()));
-    "faults" Lab Count "faults: #" "active link and node faults" => |m| count(m.faults().len() as u64);
-    "client_bytes" Node Bytes "between the clients and @: #" "what went to the node and back over the clients' link, while a relay carries it" => |m, n| count(clients(m, n).map(|t| t.up.bytes + t.down.bytes));
-    "client_messages" Node Count "messages between the clients and @: #" "protocol messages over the clients' link, while a relay carries it" => |m, n| count(clients(m, n).and_then(|t| Some(t.up.messages? + t.down.messages?)));
-    "round_trips" Node Count "round trips between the clients and @: #" "round trips over the clients' link, while a relay carries it" => |m, n| count(clients(m, n).map(|t| t.round_trips));
-    "disk_free" Lab Bytes "free disk: #" "bytes free where the nodes' data is" => |m| count(m.shared.disk_free);
-    "writer_held" Lab Text "the writer is paused for low disk: #" "yes while the writer is paused because the disk is low" => |m| yes_no(m.shared.disk_low);
-    "longest_wait" Lab Time "longest wait of a commit: #" "how long the commit that waits longest has waited for a standby" => |m| number(serving(m).map(|_| m.waiting().iter().map(|w| w.age_us).max().unwrap_or(0) as f64 / 1e3));
-    "slowest" Lab Time "slowest commit: #" "the longest commit latency, over the last pulse" => |m| micros(m.writer.pulse.max_us);
-    "rows" Node Count "rows of the writer on @: #" "rows of the writer that the node had at the last verify" => |m, n| count(tally(m, n).map(|t| t.rows));
-    "differing" Lab Count "rows that differ: #" "writer rows present on only one of the two: a node or the primary; over all nodes, at the last verify" => |m| count(differing(m));
-    "unexpected_rows" Lab Count "rows that no client tried to write: #" "rows of the writer on the primary that no client tried to write, at the last verify" => |m| count(m.verification.as_ref().filter(|v| v.evaluated).map(|v| v.strays));
-    "elections_safe" Lab Text "elections safe: #" "no once an election was not covered by enough answers, or a laggard was promoted" => |m| yes_no(m.unsafe_election.is_none());
-    "only_here" Node Count "rows that only @ has: #" "rows that this one of two primaries has to itself, at the last verify" => |m, n| count(split_brain_side(m, n).map(|s| ledger::count(&s.only)));
-    "log" Node Lines "@ logged: #" "the lines it has logged since the lesson's last action started; compare with ~ (one has it) or !~ (none has)" => words::log_lines;
-    "session" Session Text "session @: #" "running, idle, in_transaction, failed (a transaction that can only be rolled back) or closed" => |s| text(s.word());
-    "session_value" Session Text "session @ got: #" "the first column of the first row of its last statement" => |s| text(s.result.as_ref().and_then(first_value));
-    "session_rows" Session Count "rows that session @ got: #" "how many rows its last statement gave" => |s| count(s.result.as_ref().map(row_count));
-    "session_error" Session Text "SQLSTATE in session @: #" "the error code of its last statement, or ok" => |s| text(s.result.as_ref().map(sqlstate));
+    "p50" Lab Time "median commit latency: #" "median commit latency, over the last pulse" => |m| millis_from_micros(m.writer.pulse.p50_us);
+    "p99" Lab Time "99th percentile of commit latency: #" "99th percentile of commit latency, over the last pulse" => |m| millis_from_micros(m.writer.pulse.p99_us);
+    "lost" Lab Count "acknowledged writes that are lost: #" "acknowledged writes that the primary lacked at the last verify" => |m| count_or_unknown(m.verification.as_ref().map(|v| v.lost));
+    "acked_lost" Lab Count "acknowledged writes that are lost: #" "the same as `lost`" => |m| count_or_unknown(m.verification.as_ref().map(|v| v.lost));
+    "stranded" Lab Count "lost writes that another node still has: #" "lost ones that another node still holds" => |m| count_or_unknown(m.verification.as_ref().map(|v| v.stranded));
+    "verdict" Lab Text "guarantees: #" "sound, unknown or broken, at the last verify" => |m| text_or_unknown(m.verification.as_ref().map(|v| v.verdict.word()));
+    "present" Node Count "acknowledged writes on @: #" "acknowledged writes that the node had at the last verify" => |m, n| count_or_unknown(last_verify_tally(m, n).map(|t| t.present));
+    "missing" Node Count "acknowledged writes that @ lacks: #" "acknowledged writes that the node lacked at the last verify" => |m, n| count_or_unknown(last_verify_tally(m, n).map(|t| t.missing));
+    "only_on" Node Count "rows that only @ has: #" "rows of the writer that no other primary had, at the last verify with two primaries" => |m, n| count_or_unknown(split_brain_side(m, n).map(|s| ledger::count(&s.only)));
+    "lost_if_it_loses" Node Count "acknowledged rows that only @ has: #" "the acknowledged ones among them: lost when another primary is kept" => |m, n| count_or_unknown(split_brain_side(m, n).map(|s| s.acked_only));
+    "rto" Lab Time "time without writes: #" "from the fault to the first acknowledged write on the new primary, at the last handover" => |m| last_handover_phase_time(m, |s| s.rto_ms);
+    "detection" Lab Time "time until the fault was noticed: #" "from the fault until it was noticed, at the last handover (switchover: until the old primary was down)" => |m| last_handover_phase_time(m, |s| s.detection_ms);
+    "election" Lab Time "time of the election: #" "from the detection until the new primary was chosen, fencing included" => |m| last_handover_phase_time(m, |s| s.election_ms);
+    "promotion" Lab Time "time of the promotion: #" "from the election until the new primary accepted writes" => |m| last_handover_phase_time(m, |s| s.promotion_ms);
+    "repoint" Lab Time "time until the others followed: #" "from the promotion until the others followed" => |m| last_handover_phase_time(m, |s| s.repoint_ms);
+    "handover" Lab Text "last handover: #" "none, waiting (for standbys), running, done or failed: the last failover or switchover" => |m| text_or_unknown(handover_status_name(m));
+    "waits_for" Lab Text "the election waits for: #" "the standbys that the election waits for" => |m| text_or_unknown(m.active_handover().map(|h| h.waits_for.join(" ")).as_deref());
+    "primaries" Lab Count "running primaries: #" "running nodes of the cluster that call themselves primary" => |m| count_or_unknown(count_running_primaries(m) as u64);
+    "discarded" Node Count "rows discarded when @ rejoined: #" "the clients' rows that this node's last rejoin discarded" => |m, n| count_or_unknown(last_rejoin_of(m, n).and_then(|r| r.only.as_ref().ok()).map(ledger::count));
+    "rejoin_method" Node Text "@ rejoined: #" "straight, rewound or rebuilt: how it last rejoined" => |m, n| text_or_unknown(last_rejoin_of(m, n).map(|r| r.method.word()));
+    "sql_value" Lab Text "the query returns: #" "the first column of the first row that the last `sql` gave" => |m| text_or_unknown(last_sql(m).and_then(first_value));
+    "sql_rows" Lab Count "rows that the query returns: #" "how many rows the last `sql` gave" => |m| count_or_unknown(last_sql(m).map(row_count));
+    "sqlstate" Lab Text "SQLSTATE: #" "the error code of the last `sql`, or ok" => |m| text_or_unknown(last_sql(m).map(sqlstate));
+    "exam" Lab Text "exam: #" "none, or the last trial of `exam` with running, passed, failed or skipped: `exam = cut passed`" => |m| m.shared.exam.as_ref().map_or(text_or_unknown("none"), |(trial, grade, _)| QuantityValue::Text(format!("{trial} {}", grade.word())));
+    "exam_reason" Lab Text "the exam says: #" "why that trial ended so" => |m| text_or_unknown(m.shared.exam.as_ref().map(|(.., why)| why.as_str()));
+    "faults" Lab Count "faults: #" "active link and node faults" => |m| count_or_unknown(m.faults().len() as u64);
+    "client_bytes" Node Bytes "between the clients and @: #" "what went to the node and back over the clients' link, while a relay carries it" => |m, n| count_or_unknown(client_traffic_to(m, n).map(|t| t.up.bytes + t.down.bytes));
+    "client_messages" Node Count "messages between the clients and @: #" "protocol messages over the clients' link, while a relay carries it" => |m, n| count_or_unknown(client_traffic_to(m, n).and_then(|t| Some(t.up.messages? + t.down.messages?)));
+    "round_trips" Node Count "round trips between the clients and @: #" "round trips over the clients' link, while a relay carries it" => |m, n| count_or_unknown(client_traffic_to(m, n).map(|t| t.round_trips));
+    "disk_free" Lab Bytes "free disk: #" "bytes free where the nodes' data is" => |m| count_or_unknown(m.shared.disk_free);
+    "writer_held" Lab Text "the writer is paused for low disk: #" "yes while the writer is paused because the disk is low" => |m| yes_no_value(m.shared.disk_low);
+    "longest_wait" Lab Time "longest wait of a commit: #" "how long the commit that waits longest has waited for a standby" => |m| number_or_unknown(responsive_write_target(m).map(|_| m.commits_awaiting_standby().iter().map(|w| w.age_us).max().unwrap_or(0) as f64 / 1e3));
+    "slowest" Lab Time "slowest commit: #" "the longest commit latency, over the last pulse" => |m| millis_from_micros(m.writer.pulse.max_us);
+    "rows" Node Count "rows of the writer on @: #" "rows of the writer that the node had at the last verify" => |m, n| count_or_unknown(last_verify_tally(m, n).map(|t| t.rows));
+    "differing" Lab Count "rows that differ: #" "writer rows present on only one of the two: a node or the primary; over all nodes, at the last verify" => |m| count_or_unknown(differing_row_count(m));
+    "unexpected_rows" Lab Count "rows that no client tried to write: #" "rows of the writer on the primary that no client tried to write, at the last verify" => |m| count_or_unknown(m.verification.as_ref().filter(|v| v.evaluated).map(|v| v.strays));
+    "elections_safe" Lab Text "elections safe: #" "no once an election was not covered by enough answers, or a laggard was promoted" => |m| yes_no_value(m.unsafe_election.is_none());
+    "only_here" Node Count "rows that only @ has: #" "rows that this one of two primaries has to itself, at the last verify" => |m, n| count_or_unknown(split_brain_side(m, n).map(|s| ledger::count(&s.only)));
+    "log" Node Lines "@ logged: #" "the lines it has logged since the lesson's last action started; compare with ~ (one has it) or !~ (none has)" => words::log_since_last_action;
+    "session" Session Text "session @: #" "running, idle, in_transaction, failed (a transaction that can only be rolled back) or closed" => |s| text_or_unknown(s.state_label());
+    "session_value" Session Text "session @ got: #" "the first column of the first row of its last statement" => |s| text_or_unknown(s.result.as_ref().and_then(first_value));
+    "session_rows" Session Count "rows that session @ got: #" "how many rows its last statement gave" => |s| count_or_unknown(s.result.as_ref().map(row_count));
+    "session_error" Session Text "SQLSTATE in session @: #" "the error code of its last statement, or ok" => |s| text_or_unknown(s.result.as_ref().map(sqlstate));
     "session_notice" Session Lines "notice in session @: #" "what its last statement brought as notices and warnings" => |s| s.result.as_ref().map_or(QuantityValue::Unknown, |r| QuantityValue::Lines(r.notices.clone()));
-    "streaming_subscriptions" Lab Count "groups whose writes arrive: #" "other groups whose writes arrive here" => |m| count(m.incoming().filter(|subscription| subscription.state == SubscriptionState::Streaming).count() as u64);
-    "subscription_lag" Lab Time "the newest write from elsewhere is # old" "how old the newest is that has arrived, of the group whose writes come latest" => |m| micros(m.incoming().map(|subscription| subscription.age_us).max_by_key(|age| age.unwrap_or(u64::MAX)).flatten());
-    "not_arrived" Lab Count "writes not arrived: #" "acknowledged writes of other groups that had not arrived here at the last verify" => |m| incoming(m, |subscription| subscription.missing.map(|(_, n)| n));
-    "copies" Lab Text "state of the two copies: #" "converged, diverged or unknown (changes are in transit), as of the last `conflict`, `diff` or `resolve` command" => |m| text(m.shared.copies.as_ref().map(|(_, copies)| copies.word()));
-    "overwritten" Lab Count "changes to shared rows that lost a conflict here: #" "changes to shared rows that lost a conflict here, at the last verify" => |m| count(m.verification.as_ref().and_then(|v| v.written.as_ref()).map(|all| all.iter().map(|of| of.lost).sum::<u64>()));
-    "apply_errors" Lab Count "errors while applying: #" "errors that PostgreSQL counted while it applied what other groups write, a lost connection among them" => |m| incoming(m, |subscription| Some(subscription.errors));
-    "conflicts" Lab Count "conflicts that PostgreSQL counted: #" "all that PostgreSQL 18 and later counts as conflicts with changes from other groups: each attempt at a duplicate key, `no_row` and `origin_differs`" => |m| incoming(m, |subscription| subscription.conflicts);
-    "no_row" Lab Count "changes whose row was not there: #" "changes from other groups that PostgreSQL 18 and later skipped, because their row was not there" => |m| incoming(m, |subscription| subscription.no_row);
-    "origin_differs" Lab Count "applied changes to rows of another origin: #" "changes from other groups to a row that another server had written last; their writer may have seen that (counted by PostgreSQL 18 and later)" => |m| incoming(m, |subscription| subscription.origin_differs);
-    "reads" Lab Count "reads: #" "reads since the readers were asked last" => |m| reads(m, |t| t.reads);
-    "stale_reads" Lab Count "stale reads: #" "reads that lacked an acknowledged write that the primary has, since the readers were asked last" => |m| reads(m, |t| t.stale);
-    "own_missing" Lab Count "reads that lacked the client's own write: #" "stale reads whose client had made the missing write itself" => |m| reads(m, |t| t.own);
-    "reads_back" Lab Count "reads that went back in time: #" "reads that showed less than the same client had seen before" => |m| reads(m, |t| t.back);
-    "stale_age" Lab Time "age of the oldest missing write: #" "age of the oldest acknowledged write that a read lacked" => |m| reads(m, |t| t.oldest_us.div_ceil(1_000));
-    "reads_of" Node Count "reads of @: #" "reads that the node answered, since the readers were asked last" => |m, n| count(m.readers.nodes.get(&n.name).map(|t| t.reads));
-    "stale_of" Node Count "stale reads of @: #" "those of them that lacked an acknowledged write" => |m, n| count(m.readers.nodes.get(&n.name).map(|t| t.stale));
-    "seen_after" Node Time "99 of 100 reads of @ show all writes after #" "the age from which writes are visible: 99 of 100 reads on the node show every write at least this old" => |m, n| micros(m.readers.nodes.get(&n.name).and_then(|t| t.visible_after(99)));
+    "streaming_subscriptions" Lab Count "groups whose writes arrive: #" "other groups whose writes arrive here" => |m| count_or_unknown(m.incoming_subscriptions().filter(|subscription| subscription.state == SubscriptionState::Streaming).count() as u64);
+    "subscription_lag" Lab Time "the newest write from elsewhere is # old" "how old the newest is that has arrived, of the group whose writes come latest" => |m| millis_from_micros(m.incoming_subscriptions().map(|subscription| subscription.age_us).max_by_key(|age| age.unwrap_or(u64::MAX)).flatten());
+    "not_arrived" Lab Count "writes not arrived: #" "acknowledged writes of other groups that had not arrived here at the last verify" => |m| sum_incoming_subscriptions(m, |subscription| subscription.missing.map(|(_, n)| n));
+    "copies" Lab Text "state of the two copies: #" "converged, diverged or unknown (changes are in transit), as of the last `conflict`, `diff` or `resolve` command" => |m| text_or_unknown(m.shared.copies.as_ref().map(|(_, copies)| copies.convergence_label()));
+    "overwritten" Lab Count "changes to shared rows that lost a conflict here: #" "changes to shared rows that lost a conflict here, at the last verify" => |m| count_or_unknown(m.verification.as_ref().and_then(|v| v.written.as_ref()).map(|all| all.iter().map(|of| of.lost).sum::<u64>()));
+    "apply_errors" Lab Count "errors while applying: #" "errors that PostgreSQL counted while it applied what other groups write, a lost connection among them" => |m| sum_incoming_subscriptions(m, |subscription| Some(subscription.errors));
+    "conflicts" Lab Count "conflicts that PostgreSQL counted: #" "all that PostgreSQL 18 and later counts as conflicts with changes from other groups: each attempt at a duplicate key, `no_row` and `origin_differs`" => |m| sum_incoming_subscriptions(m, |subscription| subscription.conflicts);
+    "no_row" Lab Count "changes whose row was not there: #" "changes from other groups that PostgreSQL 18 and later skipped, because their row was not there" => |m| sum_incoming_subscriptions(m, |subscription| subscription.no_row);
+    "origin_differs" Lab Count "applied changes to rows of another origin: #" "changes from other groups to a row that another server had written last; their writer may have seen that (counted by PostgreSQL 18 and later)" => |m| sum_incoming_subscriptions(m, |subscription| subscription.origin_differs);
+    "reads" Lab Count "reads: #" "reads since the readers were asked last" => |m| read_stats_value(m, |t| t.reads);
+    "stale_reads" Lab Count "stale reads: #" "reads that lacked an acknowledged write that the primary has, since the readers were asked last" => |m| read_stats_value(m, |t| t.stale);
+    "own_missing" Lab Count "reads that lacked the client's own write: #" "stale reads whose client had made the missing write itself" => |m| read_stats_value(m, |t| t.own);
+    "reads_back" Lab Count "reads that went back in time: #" "reads that showed less than the same client had seen before" => |m| read_stats_value(m, |t| t.back);
+    "stale_age" Lab Time "age of the oldest missing write: #" "age of the oldest acknowledged write that a read lacked" => |m| read_stats_value(m, |t| t.oldest_us.div_ceil(1_000));
+    "reads_of" Node Count "reads of @: #" "reads that the node answered, since the readers were asked last" => |m, n| count_or_unknown(m.readers.nodes.get(&n.name).map(|t| t.reads));
+    "stale_of" Node Count "stale reads of @: #" "those of them that lacked an acknowledged write" => |m, n| count_or_unknown(m.readers.nodes.get(&n.name).map(|t| t.stale));
+    "seen_after" Node Time "99 of 100 reads of @ show all writes after #" "the age from which writes are visible: 99 of 100 reads on the node show every write at least this old" => |m, n| millis_from_micros(m.readers.nodes.get(&n.name).and_then(|t| t.visibility_delay_us(99)));
     "far" Case Time "@, 80 ms a round trip: #" "time that this case of `compare statements` took with a round trip of 80 ms" => ComparisonColumn::Far;
     "expected" Case Time "@, expected time: #" "expected time: its round trips times 80 ms, plus its time on a link without delay" => ComparisonColumn::Expected;
     "trips" Case Count "round trips of @: #" "its round trips" => ComparisonColumn::Trips;
@@ -277,52 +277,52 @@ quantities! {
     "write_of" Case Time "a write from @ takes #" "time that a client of this region waits for a write, by `compare regions`" => ComparisonColumn::Write;
     "read_of" Case Time "a read from @ takes #" "time that a client of this region waits for a read from the nearest server" => ComparisonColumn::Read;
     "at_risk" Case Time "@: writes younger than # are in no other region yet" "writes of this region that have not reached any other region are younger than this" => ComparisonColumn::AtRisk;
-    "clients_at" Lab Text "the clients write to: #" "the node that the clients write to, or the group to which they went because their own has no server left" => |m| text(m.writer.away.as_ref().or(m.writer.plan.target.as_ref()).map(NodeName::as_str));
-    "primary" Lab Text "primary: #" "the node that the lab considers the primary" => |m| text(m.primary.as_ref().map(NodeName::as_str));
+    "clients_at" Lab Text "the clients write to: #" "the node that the clients write to, or the group to which they went because their own has no server left" => |m| text_or_unknown(m.writer.away.as_ref().or(m.writer.plan.target.as_ref()).map(NodeName::as_str));
+    "primary" Lab Text "primary: #" "the node that the lab considers the primary" => |m| text_or_unknown(m.primary.as_ref().map(NodeName::as_str));
 }
 
-fn number(known: Option<f64>) -> QuantityValue {
+fn number_or_unknown(known: Option<f64>) -> QuantityValue {
     known.map_or(QuantityValue::Unknown, QuantityValue::Number)
 }
 
-fn count(known: impl Into<Option<u64>>) -> QuantityValue {
-    number(known.into().map(|n| n as f64))
+fn count_or_unknown(known: impl Into<Option<u64>>) -> QuantityValue {
+    number_or_unknown(known.into().map(|n| n as f64))
 }
 
 /// Microseconds, as a value in milliseconds.
-fn micros(known: Option<u64>) -> QuantityValue {
-    number(known.map(|us| us as f64 / 1e3))
+fn millis_from_micros(known: Option<u64>) -> QuantityValue {
+    number_or_unknown(known.map(|us| us as f64 / 1e3))
 }
 
-fn text<'a>(known: impl Into<Option<&'a str>>) -> QuantityValue {
+fn text_or_unknown<'a>(known: impl Into<Option<&'a str>>) -> QuantityValue {
     known.into().map_or(QuantityValue::Unknown, |word| QuantityValue::Text(word.to_owned()))
 }
 
-fn yes_no(is: bool) -> QuantityValue {
-    text(if is { "yes" } else { "no" })
+fn yes_no_value(flag: bool) -> QuantityValue {
+    text_or_unknown(if flag { "yes" } else { "no" })
 }
 
-fn reads(model: Model, of: fn(&ReadStats) -> u64) -> QuantityValue {
-    count(model.readers.plan.as_ref().map(|_| of(&model.readers.all())))
+fn read_stats_value(model: Model, select_counter: fn(&ReadStats) -> u64) -> QuantityValue {
+    count_or_unknown(model.readers.plan.as_ref().map(|_| select_counter(&model.readers.total_stats())))
 }
 
-fn incoming(model: Model, of: fn(&SubscriptionStatus) -> Option<u64>) -> QuantityValue {
-    count(model.incoming().map(of).sum::<Option<u64>>())
+fn sum_incoming_subscriptions(model: Model, select_counter: fn(&SubscriptionStatus) -> Option<u64>) -> QuantityValue {
+    count_or_unknown(model.incoming_subscriptions().map(select_counter).sum::<Option<u64>>())
 }
 
 /// None if the last `verify` could not read the node.
-fn tally<'a>(model: Model<'a>, node: &Node) -> Option<&'a NodeTally> {
+fn last_verify_tally<'a>(model: Model<'a>, node: &Node) -> Option<&'a NodeTally> {
     model.group.verification.as_ref()?.nodes.get(&node.name).filter(|tally| tally.unreadable.is_none())
 }
 
 /// None if a node could not be read.
-fn differing(model: Model) -> Option<u64> {
+fn differing_row_count(model: Model) -> Option<u64> {
     let nodes = &model.verification.as_ref().filter(|v| v.evaluated)?.nodes;
     nodes.values().map(|tally| tally.unreadable.is_none().then_some(tally.differing)).sum()
 }
 
-fn phase_time(model: Model, part: fn(&PhaseTimes) -> Option<f64>) -> QuantityValue {
-    number(model.handovers.last().and_then(|h| part(&h.phase_times())))
+fn last_handover_phase_time(model: Model, select_phase: fn(&PhaseTimes) -> Option<f64>) -> QuantityValue {
+    number_or_unknown(model.handovers.last().and_then(|h| select_phase(&h.phase_times())))
 }
 
 /// What only this primary has, if the last `verify` read two.
@@ -330,8 +330,8 @@ fn split_brain_side<'a>(model: Model<'a>, node: &Node) -> Option<&'a SplitBrainS
     model.group.verification.as_ref()?.sides.get(&node.name)
 }
 
-fn handover_word(model: Model) -> &'static str {
-    match (model.handovers.last(), model.handover()) {
+fn handover_status_name(model: Model) -> &'static str {
+    match (model.handovers.last(), model.active_handover()) {
         (None, _) => "none",
         (_, Some(h)) if !h.waits_for.is_empty() => "waiting",
         (_, Some(_)) => "running",
@@ -340,39 +340,39 @@ fn handover_word(model: Model) -> &'static str {
     }
 }
 
-fn primaries(model: Model) -> usize {
-    let runs_as_primary = |n: &&Node| n.runs() && n.is_primary_now();
+fn count_running_primaries(model: Model) -> usize {
+    let runs_as_primary = |n: &&Node| n.is_running() && n.is_primary_now();
     let is_of_cluster = |n: &&Node| n.sample.as_ref().map(|s| s.system_identifier) == model.system_identifier;
     model.nodes.iter().filter(runs_as_primary).filter(is_of_cluster).count()
 }
 
-fn rejoin<'a>(model: Model<'a>, node: &Node) -> Option<&'a Rejoined> {
+fn last_rejoin_of<'a>(model: Model<'a>, node: &Node) -> Option<&'a Rejoined> {
     model.group.rejoins.iter().rev().find(|(_, name, _)| *name == node.name).map(|(_, _, how)| how)
 }
 
 /// The node's last sample, if that is fresh.
-fn sample(node: &Node) -> Option<&Sample> {
-    node.sample.as_ref().filter(|_| node.answers())
+fn fresh_sample_of(node: &Node) -> Option<&Sample> {
+    node.sample.as_ref().filter(|_| node.is_responding())
 }
 
 /// The server that the clients write to, if it answers.
-fn serving(model: Model<'_>) -> Option<&Node> {
-    model.group.node(model.serving()?).filter(|node| node.answers())
+fn responsive_write_target(model: Model<'_>) -> Option<&Node> {
+    model.group.node(model.write_target_name()?).filter(|node| node.is_responding())
 }
 
-fn position(sample: &Sample) -> String {
+fn format_wal_position(sample: &Sample) -> String {
     sample.replayed.filter(|_| sample.role != Role::Primary).unwrap_or(sample.wal).to_string()
 }
 
-fn paused_by(model: Model, node: &Node) -> Option<&'static str> {
-    match model.pause_of(node) {
+fn who_paused_replay(model: Model, node: &Node) -> Option<&'static str> {
+    match model.replay_pause_reason(node) {
         None => Some("nobody"),
         Some(PauseReason::Unknown) => None,
         Some(pause) => Some(pause.word()),
     }
 }
 
-fn clients<'a>(model: Model<'a>, node: &Node) -> Option<&'a Traffic> {
+fn client_traffic_to<'a>(model: Model<'a>, node: &Node) -> Option<&'a Traffic> {
     model.shared.traffic.iter().find(|t| !t.external && t.from == LinkEnd::Client && t.to.node() == Some(&node.name))
 }
 
@@ -403,17 +403,19 @@ fn state_word(node: &Node) -> &'static str {
 }
 
 /// Counts standbys of the server that the clients write to.
-fn standbys(model: Model, counts: fn(&StandbyStatus) -> bool) -> QuantityValue {
-    let Some(server) = serving(model) else { return QuantityValue::Unknown };
-    count(model.replication_status().iter().filter(|r| r.upstream.as_ref() == Some(&server.name) && counts(r)).count()
-        as u64)
+fn count_standbys_where(model: Model, predicate: fn(&StandbyStatus) -> bool) -> QuantityValue {
+    let Some(server) = responsive_write_target(model) else { return QuantityValue::Unknown };
+    count_or_unknown(
+        model.replication_status().iter().filter(|r| r.upstream.as_ref() == Some(&server.name) && predicate(r)).count()
+            as u64,
+    )
 }
 
-fn slot(model: Model, node: &Node) -> Option<Slot> {
+fn fresh_slot_of(model: Model, node: &Node) -> Option<Slot> {
     model.slot_of(node).filter(|slot| slot.fresh)
 }
 
-fn link_word(link: &LinkStatus) -> Option<&'static str> {
+fn link_status_name(link: &LinkStatus) -> Option<&'static str> {
     match link {
         LinkStatus::Connected(state) => Some(state.word()),
         LinkStatus::LastKnown { .. } => Some("last-known"),

@@ -1,7 +1,7 @@
 //! Text values in conditions: the allowed words of each quantity, and substring search.
 
 use crate::model::basics::terms::{CommitLevel, SyncState, WalStatus};
-use crate::model::commands::nearest;
+use crate::model::commands::closest_spelling;
 use crate::model::lessons::condition::{Comparison, Dimension, Quantity, QuantityValue};
 use crate::model::{LogEntry, Model, Node, NodeName};
 
@@ -26,17 +26,17 @@ const WORDS: &[(&str, &[&str])] = &[
 const YES_NO: &[&str] = &["yes", "no"];
 
 /// The words that a quantity can have; None if it is free text or a number.
-pub(super) fn vocabulary(quantity: &str) -> Option<&'static [&'static str]> {
+pub(super) fn allowed_values_of(quantity: &str) -> Option<&'static [&'static str]> {
     WORDS.iter().find(|(name, _)| *name == quantity).map(|(_, words)| *words)
 }
 
 /// Whether a quantity can ever have this word; the error says what it can have.
-pub(super) fn check_word(quantity: &str, word: &str) -> Result<(), String> {
-    let Some(words) = vocabulary(quantity) else { return Ok(()) };
+pub(super) fn require_allowed_value(quantity: &str, word: &str) -> Result<(), String> {
+    let Some(words) = allowed_values_of(quantity) else { return Ok(()) };
     if words.iter().any(|w| w.eq_ignore_ascii_case(word)) {
         return Ok(());
     }
-    Err(match nearest(word, words.iter().copied()) {
+    Err(match closest_spelling(word, words.iter().copied()) {
         Some(near) => format!("`{quantity}` is never `{word:.30}`; did you mean `{near}`?"),
         None => format!("`{quantity}` is never `{word:.30}`: `{quantity}` is one of {}", words.join(", ")),
     })
@@ -45,10 +45,10 @@ pub(super) fn check_word(quantity: &str, word: &str) -> Result<(), String> {
 /// Whether a quantity supports this comparison.
 pub(super) fn check_comparison(quantity: &Quantity, cmp: Comparison) -> Result<(), String> {
     match quantity.dimension {
-        Dimension::Lines if !cmp.searches() => {
+        Dimension::Lines if !cmp.is_substring_match() => {
             Err(format!("`{}` is compared with ~ or !~: what one of its lines has, or none has", quantity.name))
         }
-        Dimension::Count | Dimension::Bytes | Dimension::Time if cmp.searches() => {
+        Dimension::Count | Dimension::Bytes | Dimension::Time if cmp.is_substring_match() => {
             Err(format!("`{}` is a number; ~ and !~ look for a part of a text", quantity.name))
         }
         Dimension::Count | Dimension::Bytes | Dimension::Time | Dimension::Text | Dimension::Lines => Ok(()),
@@ -59,33 +59,33 @@ pub(super) fn check_comparison(quantity: &Quantity, cmp: Comparison) -> Result<(
 pub const SESSION_NAME_RULE: &str = "a session's name is 1 to 32 of a-z, 0-9 and _, beginning with a letter, and no word of the commands (client, all, off, ...)";
 
 /// A session's name has the form of a node's name.
-pub(super) fn session(text: &str) -> Result<NodeName, String> {
+pub(super) fn parse_session_name(text: &str) -> Result<NodeName, String> {
     text.parse().map_err(|_| format!("`{text:.40}` is not valid: {SESSION_NAME_RULE}"))
 }
 
 /// Whether the text or a line contains `part` (or none does), and the value that shows it.
-pub(super) fn search(now: QuantityValue, has: bool, part: &str) -> (bool, QuantityValue) {
-    let found = match &now {
-        QuantityValue::Text(text) => text.contains(part).then(|| now.clone()),
+pub(super) fn match_substring(actual: QuantityValue, should_contain: bool, needle: &str) -> (bool, QuantityValue) {
+    let found = match &actual {
+        QuantityValue::Text(text) => text.contains(needle).then(|| actual.clone()),
         QuantityValue::Lines(lines) => {
-            lines.iter().find(|l| l.contains(part)).map(|line| QuantityValue::Lines(vec![line.clone()]))
+            lines.iter().find(|l| l.contains(needle)).map(|line| QuantityValue::Lines(vec![line.clone()]))
         }
         QuantityValue::Number(_) => None,
-        QuantityValue::Unknown => return (false, now),
+        QuantityValue::Unknown => return (false, actual),
     };
     match found {
-        Some(shown) => (has, shown),
-        None => (!has, now),
+        Some(shown) => (should_contain, shown),
+        None => (!should_contain, actual),
     }
 }
 
 /// What a node has logged since the lesson's last action started; all lines that are kept if no lesson plays.
-pub(super) fn log_lines(model: Model, node: &Node) -> QuantityValue {
+pub(super) fn log_since_last_action(model: Model, node: &Node) -> QuantityValue {
     let since = model.shared.script.as_ref().map(|s| s.action_started_at).unwrap_or_default();
-    QuantityValue::Lines(node.logs.iter().filter(|logged| logged.at >= since).map(log_line).collect())
+    QuantityValue::Lines(node.logs.iter().filter(|logged| logged.at >= since).map(format_log_line).collect())
 }
 
 /// A line of a log with its severity, as conditions see it.
-pub fn log_line(logged: &LogEntry) -> String {
+pub fn format_log_line(logged: &LogEntry) -> String {
     format!("{} {}", logged.line.severity, logged.line.text).trim().to_owned()
 }

@@ -1,6 +1,6 @@
 //! Steps that run commands, and what happens when a command fails, is refused or hangs.
 
-use crate::model::commands::{Command, Origin};
+use crate::model::commands::{Command, CommandOrigin};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::routing;
 use crate::model::lessons::playing::LessonRunner;
@@ -12,22 +12,22 @@ const COMMAND_TIMEOUT_MS: u64 = 15 * 60 * 1_000;
 
 impl LessonRunner<'_> {
     /// Starts a lesson action: `log` conditions see only later lines.
-    pub(super) fn start_action(&mut self) {
+    pub(super) fn mark_action_start(&mut self) {
         let now = self.now();
         let script = self.script_mut();
         (script.action_started_at, script.interfering_command) = (now, None);
     }
 
     /// Submits a lesson command, and returns its operations; the error says why it is refused.
-    pub(super) fn request(&mut self, command: &Command) -> Result<Vec<OpId>, String> {
-        let (ops, effects) = routing::request(self.lab, command.clone(), Origin::Script)?;
+    pub(super) fn submit_command(&mut self, command: &Command) -> Result<Vec<OpId>, String> {
+        let (ops, effects) = routing::request_command(self.lab, command.clone(), CommandOrigin::Script)?;
         self.script_mut().record_sql(command, &ops);
         self.effects.extend(effects);
         Ok(ops)
     }
 
     /// Moves the step to this command or attempt; `ops` is None until it is submitted.
-    pub(super) fn continue_with(&mut self, index: usize, ops: Option<Vec<OpId>>) -> bool {
+    pub(super) fn move_to_command_index(&mut self, index: usize, ops: Option<Vec<OpId>>) -> bool {
         let since = self.step_started_at();
         self.script_mut().progress = StepProgress::Running { index, ops, since };
         true
@@ -35,40 +35,40 @@ impl LessonRunner<'_> {
 
     /// Starts these commands, all at once, and waits until they are done.
     pub(super) fn run_commands(&mut self, commands: &[Command]) -> bool {
-        let Some(ops) = self.script().progress.ops() else { return self.start_commands(commands) };
+        let Some(ops) = self.script().progress.submitted_ops() else { return self.start_commands(commands) };
         if self.is_in_progress(ops) {
             // Even if the step may fail: a hung command has unknown effects on later steps.
-            return self.overdue_command(ops).is_some_and(|why| self.fail(why));
+            return self.command_timeout_error(ops).is_some_and(|why| self.fail_step_and_end_lesson(why));
         }
         if let Some(why) = self.first_error(ops).or_else(|| self.sql_error(ops)) {
             let commands = commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
-            if !self.may_fail() {
-                return self.action_failed(format!("{commands}: {why}"));
+            if !self.tolerates_command_failure() {
+                return self.on_action_failed(format!("{commands}: {why}"));
             }
-            self.continue_without(&commands, &why);
+            self.log_skipped_command(&commands, &why);
         }
-        self.continue_with(self.script().progress.index() + 1, None)
+        self.move_to_command_index(self.script().progress.command_or_attempt_index() + 1, None)
     }
 
     fn start_commands(&mut self, commands: &[Command]) -> bool {
-        let index = self.script().progress.index();
+        let index = self.script().progress.command_or_attempt_index();
         if index == 0 {
-            self.start_action();
+            self.mark_action_start();
         }
         let mut all = Vec::new();
         for command in commands {
-            match self.request(command) {
+            match self.submit_command(command) {
                 Ok(ops) => all.extend(ops),
-                Err(why) if self.may_fail() => self.continue_without(&command.to_string(), &why),
-                Err(why) => return self.action_failed(format!("{command}: {why}")),
+                Err(why) if self.tolerates_command_failure() => self.log_skipped_command(&command.to_string(), &why),
+                Err(why) => return self.on_action_failed(format!("{command}: {why}")),
             }
         }
-        self.continue_with(index, Some(all))
+        self.move_to_command_index(index, Some(all))
     }
 
-    fn overdue_command(&self, ops: &[OpId]) -> Option<String> {
+    fn command_timeout_error(&self, ops: &[OpId]) -> Option<String> {
         let shared = &self.lab.shared;
-        let within_ms = self.step().within_ms.unwrap_or(COMMAND_TIMEOUT_MS);
+        let within_ms = self.current_step().within_ms.unwrap_or(COMMAND_TIMEOUT_MS);
         // No command could finish while replab itself was stalled.
         let since = |op: &Op| op.since.max(shared.stall_ended_at.unwrap_or_default());
         let is_late = |op: &&Op| shared.now.ms_since(since(op)) >= within_ms;
@@ -88,43 +88,47 @@ impl LessonRunner<'_> {
     /// PostgreSQL's error. Where a later step checks the statement's result, the error is an answer like any other.
     fn sql_error(&self, ops: &[OpId]) -> Option<String> {
         let (state, text) = ops.iter().find_map(|id| self.lab.shared.sql_results.get(id)?.error.as_ref())?;
-        let is_answer = self.step().refused.is_none() && self.script().asks_for_sql_result();
+        let is_answer = self.current_step().refused.is_none() && self.script().later_step_checks_sql_result();
         (!is_answer).then(|| format!("{text} (SQLSTATE {state})"))
     }
 
     /// Whether the lesson continues when a command fails or is refused. The learner may have done already what the lab's solution does.
-    fn may_fail(&self) -> bool {
-        self.shows_solution() || self.step().may_fail
+    fn tolerates_command_failure(&self) -> bool {
+        self.is_step_in_shown_solution() || self.current_step().may_fail
     }
 
     /// This is no alarm: a real failure has its own journal entry.
-    fn continue_without(&mut self, command: &str, why: &str) {
-        self.say(Tone::Plain, format!("the lesson continues without `{command}`: {why}"));
+    fn log_skipped_command(&mut self, command: &str, why: &str) {
+        self.log_to_journal(Tone::Plain, format!("the lesson continues without `{command}`: {why}"));
     }
 
     /// The commands succeeded. A step that expects a refusal has failed by that.
-    pub(super) fn action_succeeded(&mut self, detail: String) -> bool {
-        match &self.step().refused {
-            Some(part) => self.fail(format!("nothing was refused; \"{part}\" was the expected reason")),
-            None => self.finish(true, detail),
+    pub(super) fn on_action_succeeded(&mut self, detail: String) -> bool {
+        match &self.current_step().refused {
+            Some(part) => {
+                self.fail_step_and_end_lesson(format!("nothing was refused; \"{part}\" was the expected reason"))
+            }
+            None => self.finish_step(true, detail),
         }
     }
 
     /// A command failed or was refused. That ends the lesson, unless the step expects it or the learner can try again.
-    pub(super) fn action_failed(&mut self, why: String) -> bool {
-        if self.shows_solution() {
-            self.say(Tone::Warn, &why);
-            return self.finish(true, why);
+    pub(super) fn on_action_failed(&mut self, why: String) -> bool {
+        if self.is_step_in_shown_solution() {
+            self.log_to_journal(Tone::Warn, &why);
+            return self.finish_step(true, why);
         }
-        match self.step().refused.clone() {
-            Some(part) if why.contains(&part) => self.finish(true, format!("refused, as expected: {why}")),
-            Some(part) => self.fail(format!("{why}; \"{part}\" was the expected reason")),
-            None if self.step().by_learner && self.script().is_interactive() => {
-                self.say(Tone::Warn, format!("{why}; try again, or `[` restarts the chapter"));
-                self.wait(StepProgress::AwaitingLearner(self.now()))
+        match self.current_step().refused.clone() {
+            Some(part) if why.contains(&part) => self.finish_step(true, format!("refused, as expected: {why}")),
+            Some(part) => self.fail_step_and_end_lesson(format!("{why}; \"{part}\" was the expected reason")),
+            None if self.current_step().by_learner && self.script().is_interactive() => {
+                self.log_to_journal(Tone::Warn, format!("{why}; try again, or `[` restarts the chapter"));
+                self.keep_step_waiting(StepProgress::AwaitingLearner(self.now()))
             }
-            None if self.suspend() => self.wait(StepProgress::AwaitingLearner(self.now())),
-            None => self.fail(why),
+            None if self.suspend_if_learner_deviated() => {
+                self.keep_step_waiting(StepProgress::AwaitingLearner(self.now()))
+            }
+            None => self.fail_step_and_end_lesson(why),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Steps that wait for conditions, and the evidence that they report.
 
-use crate::model::lessons::condition::{Condition, QuantityValue, log_line};
+use crate::model::lessons::condition::{Condition, QuantityValue, format_log_line};
 use crate::model::lessons::playing::LessonRunner;
 use crate::model::lessons::script::{StepKind, StepProgress};
 use crate::model::work::verdict::Verification;
@@ -22,32 +22,37 @@ pub(super) struct CheckEvidence {
 }
 
 impl LessonRunner<'_> {
-    pub(super) fn check(&mut self, condition: Condition, within_ms: u64, during_ms: u64) -> bool {
-        match self.watch(&[condition], within_ms, during_ms) {
+    pub(super) fn poll_check_step(&mut self, condition: Condition, within_ms: u64, hold_for_ms: u64) -> bool {
+        match self.poll_conditions(&[condition], within_ms, hold_for_ms) {
             WatchResult::Pending => false,
             WatchResult::Held(seen) => self.finish_with_summary(true, seen.detail, seen.wording),
-            WatchResult::Missed(seen) => self.check_failed(seen),
+            WatchResult::Missed(seen) => self.on_check_failed(seen),
         }
     }
 
     /// An interactive lesson stops, as its next texts would be wrong. A headless one stops only at a failed `wait`: other checks are still useful.
-    pub(super) fn check_failed(&mut self, seen: CheckEvidence) -> bool {
-        if self.suspend() {
+    pub(super) fn on_check_failed(&mut self, seen: CheckEvidence) -> bool {
+        if self.suspend_if_learner_deviated() {
             return false;
         }
-        let stops = self.script().interactive || matches!(self.step().kind, StepKind::Wait { .. });
-        let continues = self.shows_solution() || !stops;
+        let stops = self.script().interactive || matches!(self.current_step().kind, StepKind::Wait { .. });
+        let continues = self.is_step_in_shown_solution() || !stops;
         let interference = self.script().interfering_command.as_ref();
         let cause = interference.map_or(String::new(), |command| format!("; `{command}` was not part of the lesson"));
         self.finish_with_summary(false, seen.detail + &cause, seen.wording + &cause);
-        continues || self.end_early()
+        continues || self.end_lesson_early()
     }
 
-    /// Waits until all conditions hold at once, `within_ms` at most, and then until they have held for `during_ms`.
-    pub(super) fn watch(&mut self, conditions: &[Condition], within_ms: u64, during_ms: u64) -> WatchResult {
+    /// Waits until all conditions hold at once, `within_ms` at most, and then until they have held for `hold_for_ms`.
+    pub(super) fn poll_conditions(
+        &mut self,
+        conditions: &[Condition],
+        within_ms: u64,
+        hold_for_ms: u64,
+    ) -> WatchResult {
         let (now, since) = (self.now(), self.step_started_at());
         if !self.all_sampled_since(since) {
-            self.wait(StepProgress::Watching { since, held: None });
+            self.keep_step_waiting(StepProgress::Watching { since, held: None });
             return WatchResult::Pending;
         }
         let checked: Vec<_> = conditions.iter().map(|condition| (condition, self.lab.check(condition))).collect();
@@ -58,21 +63,28 @@ impl LessonRunner<'_> {
         let held =
             if let StepProgress::Watching { held: Some(held), .. } = self.script().progress { held } else { now };
         let waited = now.ms_since(since);
-        if holds && now.ms_since(held) >= during_ms {
+        if holds && now.ms_since(held) >= hold_for_ms {
             return WatchResult::Held(self.collect_evidence(&shown, waited, ""));
         }
         if !holds && waited >= within_ms {
             // A check without a time limit says enough by its value. After a timeout the log may have the reason.
             let node = shown.first().and_then(|(condition, _)| condition.node());
-            let logged = if within_ms > 0 { self.last_logged(node) } else { String::new() };
+            let logged = if within_ms > 0 { self.recent_log_excerpt(node) } else { String::new() };
             return WatchResult::Missed(self.collect_evidence(&shown, waited, &logged));
         }
-        self.wait(StepProgress::Watching { since, held: holds.then_some(held) });
+        self.keep_step_waiting(StepProgress::Watching { since, held: holds.then_some(held) });
         WatchResult::Pending
     }
 
-    fn collect_evidence(&self, values: &[(&Condition, QuantityValue)], waited_ms: u64, logged: &str) -> CheckEvidence {
-        let both = |(condition, value): &(&Condition, QuantityValue)| match self.evidence(condition, value) {
+    fn collect_evidence(
+        &self,
+        values: &[(&Condition, QuantityValue)],
+        waited_ms: u64,
+        recent_log_text: &str,
+    ) -> CheckEvidence {
+        let both = |(condition, value): &(&Condition, QuantityValue)| match self
+            .describe_sql_or_verdict(condition, value)
+        {
             Some(evidence) => (evidence.clone(), evidence),
             None => {
                 (format!("{condition}: it is {}", condition.format_value(value)), condition.metric().describe(value))
@@ -81,27 +93,27 @@ impl LessonRunner<'_> {
         let (details, wording): (Vec<_>, Vec<_>) = values.iter().map(both).unzip();
         let waited = if waited_ms < 10_000 { format!("{waited_ms} ms") } else { format!("{} s", waited_ms / 1_000) };
         CheckEvidence {
-            detail: format!("{} (after {waited_ms} ms){logged}", details.join("; ")),
+            detail: format!("{} (after {waited_ms} ms){recent_log_text}", details.join("; ")),
             wording: format!("{}, after {waited}", wording.join("; ")),
         }
     }
 
     /// For SQL, the node that answered and the value; for a verdict, its words; None for other conditions.
-    fn evidence(&self, condition: &Condition, value: &QuantityValue) -> Option<String> {
-        match condition.quantity() {
+    fn describe_sql_or_verdict(&self, condition: &Condition, value: &QuantityValue) -> Option<String> {
+        match condition.quantity_name() {
             "sql_value" => Some(format!("{} shows {}", self.lab.shared.sql.as_ref()?.0, condition.format_value(value))),
-            "verdict" => self.lab.first().verification.as_ref().map(Verification::headline),
+            "verdict" => self.lab.first_group().verification.as_ref().map(Verification::headline),
             _ => None,
         }
     }
 
     /// The last lines that this node has logged since the lesson's last action; without a node, the last line of each.
-    pub(super) fn last_logged(&self, name: Option<&NodeName>) -> String {
+    pub(super) fn recent_log_excerpt(&self, name: Option<&NodeName>) -> String {
         let most = if name.is_some() { LAST_LINES } else { 1 };
         let of_node = |node: &Node| {
             let last = node.logs.iter().skip(node.logs.len().saturating_sub(most));
             let lines: Vec<String> =
-                last.filter(|logged| logged.at >= self.script().action_started_at).map(log_line).collect();
+                last.filter(|logged| logged.at >= self.script().action_started_at).map(format_log_line).collect();
             (!lines.is_empty()).then(|| format!("; {} logged last: {}", node.name, lines.join(" | ")))
         };
         self.nodes().filter(|node| name.is_none_or(|name| node.name == *name)).filter_map(of_node).collect()
@@ -111,7 +123,7 @@ impl LessonRunner<'_> {
     /// A node that stops answering is waited for two seconds at most.
     fn all_sampled_since(&self, since: Stamp) -> bool {
         let is_sampled = |node: &Node| node.sample_started_at().is_some_and(|began| began >= since);
-        self.now().ms_since(since) > 2_000 || self.nodes().filter(|node| node.answers()).all(is_sampled)
+        self.now().ms_since(since) > 2_000 || self.nodes().filter(|node| node.is_responding()).all(is_sampled)
     }
 
     fn nodes(&self) -> impl Iterator<Item = &Node> {

@@ -8,50 +8,52 @@ const RETRY_INTERVAL_MS: u64 = 250;
 
 impl LessonRunner<'_> {
     /// Runs the query, or keeps waiting for it.
-    pub(super) fn run_query(&mut self, query: &LessonQuery) -> bool {
+    pub(super) fn poll_query_step(&mut self, query: &LessonQuery) -> bool {
         let sql = &query.sql;
         let waited = self.now().ms_since(self.step_started_at());
-        let tries = self.script().progress.index();
-        let Some(ops) = self.script().progress.ops() else {
+        let tries = self.script().progress.command_or_attempt_index();
+        let Some(ops) = self.script().progress.submitted_ops() else {
             return waited >= tries as u64 * RETRY_INTERVAL_MS && self.start_query(query, tries);
         };
         let is_overdue = query.within_ms.is_some_and(|ms| waited >= ms);
-        let logged = if is_overdue { self.last_logged(Some(&sql.node)) } else { String::new() };
+        let logged = if is_overdue { self.recent_log_excerpt(Some(&sql.node)) } else { String::new() };
         if self.is_in_progress(ops) {
             return match &self.script().last_mismatch {
                 // A statement without a limit of its own has the console's.
                 _ if !is_overdue => false,
                 // An earlier attempt had an answer: what was wrong with that is reported. Only this last one is late.
-                Some(why) => self.finish(false, format!("{why} after {waited} ms{logged}")),
-                None => self.fail(format!("{sql}: no answer after {waited} ms{logged}")),
+                Some(why) => self.finish_step(false, format!("{why} after {waited} ms{logged}")),
+                None => self.fail_step_and_end_lesson(format!("{sql}: no answer after {waited} ms{logged}")),
             };
         }
         if let Some(why) = self.first_error(ops) {
-            return self.action_failed(format!("{sql}: {why}"));
+            return self.on_action_failed(format!("{sql}: {why}"));
         }
         let Some(got) = ops.iter().find_map(|id| self.lab.shared.sql_results.get(id)) else {
-            return self.finish(false, format!("{sql}: no answer"));
+            return self.finish_step(false, format!("{sql}: no answer"));
         };
-        let Some(why) = query.expected.mismatch(got) else { return self.action_succeeded(summarize_result(got)) };
+        let Some(why) = query.expected.describe_mismatch(got) else {
+            return self.on_action_succeeded(summarize_result(got));
+        };
         // Without a reader a wrong result doesn't stop the lesson. An unexpected error does: it has changed the lesson's course.
         let is_only_wrong = got.error.is_none() || query.expected.error.is_some();
         if query.within_ms.is_some() && !is_overdue {
             self.script_mut().last_mismatch = is_only_wrong.then_some(why);
-            return self.continue_with(tries + 1, None);
+            return self.move_to_command_index(tries + 1, None);
         }
-        let continues = self.shows_solution() || (is_only_wrong && !self.script().interactive);
-        self.finish(false, format!("{why} after {waited} ms{logged}"));
-        continues || self.end_early()
+        let continues = self.is_step_in_shown_solution() || (is_only_wrong && !self.script().interactive);
+        self.finish_step(false, format!("{why} after {waited} ms{logged}"));
+        continues || self.end_lesson_early()
     }
 
-    fn start_query(&mut self, query: &LessonQuery, tries: usize) -> bool {
-        if tries == 0 {
-            self.start_action();
+    fn start_query(&mut self, query: &LessonQuery, previous_attempts: usize) -> bool {
+        if previous_attempts == 0 {
+            self.mark_action_start();
         }
-        match self.request(&query.sql.clone().into()) {
-            Ok(_) if query.background => self.action_succeeded(String::new()),
-            Ok(ops) => self.continue_with(tries, Some(ops)),
-            Err(why) => self.action_failed(format!("{}: {why}", query.sql)),
+        match self.submit_command(&query.sql.clone().into()) {
+            Ok(_) if query.background => self.on_action_succeeded(String::new()),
+            Ok(ops) => self.move_to_command_index(previous_attempts, Some(ops)),
+            Err(why) => self.on_action_failed(format!("{}: {why}", query.sql)),
         }
     }
 }

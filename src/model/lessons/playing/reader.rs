@@ -8,18 +8,18 @@ use crate::model::lessons::playing::LessonRunner;
 use crate::model::lessons::script::{Jump, Step, StepProgress};
 
 /// Handles a playback key.
-pub fn key(lab: &mut Lab, key: Playback) -> Vec<Effect> {
-    match LessonRunner::of(lab) {
-        Some(playing) => playing.key(key),
-        None if key == Playback::Return => resume(lab),
-        None if key == Playback::Leave => leave(lab),
+pub fn handle_playback_key(lab: &mut Lab, key: Playback) -> Vec<Effect> {
+    match LessonRunner::for_active_lesson(lab) {
+        Some(playing) => playing.apply_playback_key(key),
+        None if key == Playback::Return => resume_lesson(lab),
+        None if key == Playback::Leave => leave_lesson(lab),
         None => {}
     }
     Vec::new()
 }
 
 /// The lesson's sessions stay open, so that it can be resumed.
-fn leave(lab: &mut Lab) {
+fn leave_lesson(lab: &mut Lab) {
     lab.shared.suspended_script = lab.shared.script.take();
     if let Some(script) = &lab.shared.suspended_script {
         let text = format!("left the lesson \"{}\"; X resumes it", script.title);
@@ -28,10 +28,10 @@ fn leave(lab: &mut Lab) {
 }
 
 /// Resumes the lesson where it was left. Its time limits restart.
-fn resume(lab: &mut Lab) {
+fn resume_lesson(lab: &mut Lab) {
     let Some(mut script) = lab.shared.suspended_script.take() else { return };
     let now = lab.shared.now;
-    let is_sql = script.step().and_then(Step::query).is_some();
+    let is_sql = script.current_step().and_then(Step::query).is_some();
     match &mut script.progress {
         // Repeated SQL restarts.
         StepProgress::Running { ops: None, .. } if is_sql => script.progress = StepProgress::NotStarted,
@@ -51,64 +51,65 @@ fn resume(lab: &mut Lab) {
 }
 
 impl LessonRunner<'_> {
-    fn key(mut self, key: Playback) {
+    fn apply_playback_key(mut self, key: Playback) {
         match key {
-            Playback::Leave => leave(self.lab),
+            Playback::Leave => leave_lesson(self.lab),
             Playback::Return => {}
-            Playback::Next => self.next_text(),
-            Playback::Back => self.previous_text(),
-            Playback::Answer(choice) => self.answer(choice),
-            Playback::Hint => self.hint(),
+            Playback::Next => self.go_to_next_text(),
+            Playback::Back => self.go_to_previous_text(),
+            Playback::Answer(choice) => self.answer_question(choice),
+            Playback::Hint => self.show_next_hint(),
             Playback::Jump(chapter) => self.jump_to_chapter(chapter),
-            Playback::Step(at) => self.jump(at.min(self.script().steps.len().saturating_sub(1))),
+            Playback::Step(at) => self.jump_to_step(at.min(self.script().steps.len().saturating_sub(1))),
             Playback::Restart => self.restart(),
             Playback::Auto => {
-                self.script_mut().autoplay_since = self.script().autoplay_since.is_none().then_some(self.now())
+                self.script_mut().autoplay_since = self.script().autoplay_since.is_none().then_some(self.now());
             }
             Playback::Pace { faster } => self.script_mut().change_pace(faster),
         }
     }
 
-    fn next_text(&mut self) {
+    fn go_to_next_text(&mut self) {
         let now = self.now();
         let script = self.script_mut();
         let is_learners_turn = matches!(script.progress, StepProgress::AwaitingLearner(_));
         if let Some(at) = script.reread {
             let next = (at + 1..script.current_index()).find(|i| script.steps[*i].is_text());
-            script.reread = next.filter(|_| next != script.current_text());
+            script.reread = next.filter(|_| next != script.latest_text_index());
             // The reading time restarts: the user comes from an earlier text.
             script.autoplay_since = script.autoplay_since.map(|_| now);
-        } else if (is_learners_turn && script.interfering_command.is_some()) || script.suspended_by(now).is_some() {
-            self.jump(self.script().current_index());
+        } else if (is_learners_turn && script.interfering_command.is_some()) || script.suspending_command(now).is_some()
+        {
+            self.jump_to_step(self.script().current_index());
         } else if is_learners_turn {
             // The lab runs the command.
             script.progress = StepProgress::Running { index: 0, ops: None, since: now };
-        } else if let (StepProgress::Reading(_), Some(step)) = (&script.progress, script.step()) {
-            let detail = step.reveals().map(|of| script.revealed(of)).unwrap_or_default();
-            self.finish(true, detail);
+        } else if let (StepProgress::Reading(_), Some(step)) = (&script.progress, script.current_step()) {
+            let detail = step.revealed_question_index().map(|of| script.revealed(of)).unwrap_or_default();
+            self.finish_step(true, detail);
         }
     }
 
-    fn previous_text(&mut self) {
+    fn go_to_previous_text(&mut self) {
         let script = self.script_mut();
-        let from = script.text_at().unwrap_or(0);
+        let from = script.displayed_text_index().unwrap_or(0);
         script.reread = (0..from).rev().find(|i| script.steps[*i].is_text()).or(script.reread);
     }
 
-    fn answer(&mut self, choice: usize) {
+    fn answer_question(&mut self, choice: usize) {
         let script = self.script_mut();
-        let question = script.question(script.at).filter(|_| script.asks());
+        let question = script.question_at_step(script.at).filter(|_| script.is_awaiting_answer());
         let Some(answer) = question.and_then(|question| question.choices.get(choice)) else { return };
         let detail = format!("answered: {answer}");
         script.answers.insert(script.at, choice);
-        self.finish(true, detail);
+        self.finish_step(true, detail);
     }
 
-    fn hint(&mut self) {
+    fn show_next_hint(&mut self) {
         let script = self.script_mut();
         if script.can_show_solution() {
             self.show_solution();
-        } else if script.step().is_some_and(|step| step.hints.len() > script.hints) {
+        } else if script.current_step().is_some_and(|step| step.hints.len() > script.hints) {
             script.hints += 1;
             script.hints_taken += 1;
         }
@@ -119,46 +120,46 @@ impl LessonRunner<'_> {
         (script.started_at, script.hints_taken) = (None, 0);
         (script.skipped, script.furthest) = (false, 0);
         script.answers.clear();
-        self.jump(0);
+        self.jump_to_step(0);
     }
 
     fn jump_to_chapter(&mut self, chapter: usize) {
         let first_step = self.script().chapters().nth(chapter).map(|(at, _)| at);
         if let Some(to) = first_step {
-            self.jump(to);
+            self.jump_to_step(to);
         }
     }
 
     /// Takes the lesson to a step. If a jump is in progress, its reset serves this one too.
-    fn jump(&mut self, to: usize) {
+    fn jump_to_step(&mut self, target_step: usize) {
         let before = self.script().jump.clone();
         let what = if before.is_some() { "going instead" } else { "rebuilding the cluster and going" };
-        // `reset_for_jump` waits for a reset that isn't this lesson's own, and resets again.
+        // `poll_reset_before_jump` waits for a reset that isn't this lesson's own, and resets again.
         let reset = before.and_then(|jump| jump.reset).filter(|ops| self.is_in_progress(ops));
         let script = self.script_mut();
-        script.skipped |= to > script.here().max(script.furthest);
-        script.jump = Some(Jump { to, reset });
+        script.skipped |= target_step > script.navigation_step_index().max(script.furthest);
+        script.jump = Some(Jump { to: target_step, reset });
         script.go_to(0);
         script.results.clear();
         script.statements.clear();
         (script.interfering_command, script.deviating_command, script.showing_solution) = (None, None, false);
-        let name = match script.steps.get(to).and_then(|step| step.chapter.as_ref()) {
-            _ if to == 0 => "the beginning".to_owned(),
+        let name = match script.steps.get(target_step).and_then(|step| step.chapter.as_ref()) {
+            _ if target_step == 0 => "the beginning".to_owned(),
             Some(chapter) => format!("\"{chapter}\""),
-            None => format!("step {}", to + 1),
+            None => format!("step {}", target_step + 1),
         };
-        self.say(Tone::Plain, format!("{what} to {name}"));
+        self.log_to_journal(Tone::Plain, format!("{what} to {name}"));
     }
 
     /// A jump resets the cluster first. Returns whether the lesson may continue.
-    pub(super) fn reset_for_jump(&mut self) -> bool {
+    pub(super) fn poll_reset_before_jump(&mut self) -> bool {
         let Some(Jump { to, reset }) = self.script().jump.clone() else { return true };
         match reset {
             // Another reset is in progress: this lesson waits for its end, and then resets once more.
             None if self.lab.shared.is_resetting() => {}
             None => {
-                self.start_action();
-                match self.request(&Command::RESET) {
+                self.mark_action_start();
+                match self.submit_command(&Command::RESET) {
                     Ok(ops) => self.script_mut().jump = Some(Jump { to, reset: Some(ops) }),
                     Err(why) => self.abort_jump(&why),
                 }
@@ -178,6 +179,6 @@ impl LessonRunner<'_> {
     fn abort_jump(&mut self, why: &str) {
         let script = self.script_mut();
         (script.at, script.jump) = (script.at.max(script.steps.len()), None);
-        self.say(Tone::Bad, format!("the lesson can't jump there: {why}"));
+        self.log_to_journal(Tone::Bad, format!("the lesson can't jump there: {why}"));
     }
 }

@@ -9,28 +9,32 @@ use crate::model::lessons::script::StepProgress;
 impl LessonRunner<'_> {
     /// Whether the current step belongs to the lab's solution, and is left to the learner.
     pub(super) fn is_left_to_the_learner(&self) -> bool {
-        self.step().is_solution && self.script().is_interactive() && !self.script().showing_solution
+        self.current_step().is_solution && self.script().is_interactive() && !self.script().showing_solution
     }
 
     /// Whether the current step belongs to a solution that the learner is shown. If it fails, the goal may still be reached.
-    pub(super) fn shows_solution(&self) -> bool {
-        self.step().is_solution && self.script().showing_solution
+    pub(super) fn is_step_in_shown_solution(&self) -> bool {
+        self.current_step().is_solution && self.script().showing_solution
     }
 
     /// Checks a goal. A learner has unlimited time.
-    pub(super) fn check_goal(&mut self, conditions: &[Condition], within_ms: u64, during_ms: u64) -> bool {
+    pub(super) fn poll_goal_step(&mut self, conditions: &[Condition], within_ms: u64, hold_for_ms: u64) -> bool {
         self.script_mut().met = conditions.iter().map(|condition| self.lab.check(condition).0).collect();
         let is_learners = self.script().is_interactive() && !self.script().showing_solution;
-        let moved = match self.watch(conditions, if is_learners { u64::MAX } else { within_ms }, during_ms) {
+        let moved = match self.poll_conditions(conditions, if is_learners { u64::MAX } else { within_ms }, hold_for_ms)
+        {
             WatchResult::Pending => return false,
             WatchResult::Held(seen) => self.finish_with_summary(true, seen.detail, seen.wording),
             // The lab's solution began from the cluster as the learner had left it. The goal can still be reached.
             WatchResult::Missed(_) if self.script().is_interactive() => {
-                self.say(Tone::Warn, "the lab's solution didn't reach the goal from here; `[` restarts the chapter");
+                self.log_to_journal(
+                    Tone::Warn,
+                    "the lab's solution didn't reach the goal from here; `[` restarts the chapter",
+                );
                 self.script_mut().showing_solution = false;
-                return self.wait(StepProgress::Watching { since: self.now(), held: None });
+                return self.keep_step_waiting(StepProgress::Watching { since: self.now(), held: None });
             }
-            WatchResult::Missed(seen) => self.check_failed(seen),
+            WatchResult::Missed(seen) => self.on_check_failed(seen),
         };
         // What the learner did for the goal is part of the lesson.
         let script = self.script_mut();
@@ -39,10 +43,14 @@ impl LessonRunner<'_> {
     }
 
     /// Why the goal is unreachable from here, if so: writes were lost since the task began, and the goal counts them.
-    fn unreachable_reason(&self, task: usize) -> Option<&'static str> {
-        let began = self.lab.shared.journal.numbered(self.script().results.get(task)?.after)?.1.at;
-        let losses = self.script().goal().iter().find(|goal| ["lost", "acked_lost"].contains(&goal.quantity()))?;
-        let group = self.lab.first();
+    fn why_goal_is_unreachable(&self, task_step: usize) -> Option<&'static str> {
+        let began = self.lab.shared.journal.nearest_kept_entry(self.script().results.get(task_step)?.after)?.1.at;
+        let losses = self
+            .script()
+            .current_goal_conditions()
+            .iter()
+            .find(|goal| ["lost", "acked_lost"].contains(&goal.quantity_name()))?;
+        let group = self.lab.first_group();
         let promoted = group.timelines.iter().any(|timeline| timeline.at > began);
         match group.verification.as_ref().filter(|read| read.at > began) {
             // What another server still has can be recovered, unless clients have written to a new primary meanwhile.
@@ -58,15 +66,15 @@ impl LessonRunner<'_> {
 
     /// Shows the lab's solution for the current goal.
     pub(super) fn show_solution(&mut self) {
-        let Some(begins) = self.script().solution_start() else { return };
-        if let Some(why) = self.unreachable_reason(begins.saturating_sub(1)) {
-            return self.say(Tone::Warn, format!("{why}: `[` restarts the chapter"));
+        let Some(begins) = self.script().first_solution_step() else { return };
+        if let Some(why) = self.why_goal_is_unreachable(begins.saturating_sub(1)) {
+            return self.log_to_journal(Tone::Warn, format!("{why}: `[` restarts the chapter"));
         }
         let script = self.script_mut();
         script.results.truncate(begins);
         script.statements.retain(|one| one.step < begins);
         (script.at, script.progress, script.showing_solution) = (begins, StepProgress::NotStarted, true);
         script.hints_taken += 1;
-        self.say(Tone::Plain, "the lab shows one solution");
+        self.log_to_journal(Tone::Plain, "the lab shows one solution");
     }
 }

@@ -10,26 +10,29 @@ const EFFECT_TIMEOUT_MS: u64 = 10_000;
 
 impl LessonRunner<'_> {
     /// Shows a text, once its condition holds if it has one; `detail` is for reports.
-    pub(super) fn show_text(&mut self, detail: String) -> bool {
-        let condition = self.step().holds.clone();
+    pub(super) fn poll_text_step(&mut self, report_detail: String) -> bool {
+        let condition = self.current_step().holds.clone();
         if let StepProgress::Reading(_) = self.script().progress {
-            let suspended = condition.is_some_and(|condition| self.is_suspended_for(&condition));
-            return !suspended && self.is_reading_time_over() && self.finish(true, detail);
+            let suspended = condition.is_some_and(|condition| self.suspend_while_broken(&condition));
+            return !suspended && self.is_reading_time_over() && self.finish_step(true, report_detail);
         }
-        let (detail, wording) = match condition.map(|condition| self.watch(&[condition], EFFECT_TIMEOUT_MS, 0)) {
-            Some(WatchResult::Pending) => return false,
-            Some(WatchResult::Missed(seen)) => return self.check_failed(seen),
-            Some(WatchResult::Held(seen)) => (if detail.is_empty() { seen.detail } else { detail }, seen.wording),
-            None => (detail, String::new()),
-        };
+        let (detail, wording) =
+            match condition.map(|condition| self.poll_conditions(&[condition], EFFECT_TIMEOUT_MS, 0)) {
+                Some(WatchResult::Pending) => return false,
+                Some(WatchResult::Missed(seen)) => return self.on_check_failed(seen),
+                Some(WatchResult::Held(seen)) => {
+                    (if report_detail.is_empty() { seen.detail } else { report_detail }, seen.wording)
+                }
+                None => (report_detail, String::new()),
+            };
         if self.script().is_interactive() {
-            return self.wait(StepProgress::Reading(self.now()));
+            return self.keep_step_waiting(StepProgress::Reading(self.now()));
         }
         self.finish_with_summary(true, detail, wording)
     }
 
     /// Tracks the condition while its text is shown. If a user's command broke it, the lesson is suspended until it holds again.
-    fn is_suspended_for(&mut self, condition: &Condition) -> bool {
+    fn suspend_while_broken(&mut self, condition: &Condition) -> bool {
         let (holds, _) = self.lab.check(condition);
         let now = self.now();
         let script = self.script_mut();
@@ -38,22 +41,22 @@ impl LessonRunner<'_> {
         } else if script.condition_broken_at.take().is_some() {
             script.interfering_command = None;
         }
-        script.suspended_by(now).is_some()
+        script.suspending_command(now).is_some()
     }
 
     /// Whether autoplay has shown the text for long enough.
     pub(super) fn is_reading_time_over(&self) -> bool {
-        self.script().autoplay_countdown(self.now()).is_some_and(|(left, _)| left == 0)
+        self.script().autoplay_left_and_total_ms(self.now()).is_some_and(|(left, _)| left == 0)
     }
 
     /// Asks a question. It waits for the answer only if the lesson is interactive.
-    pub(super) fn ask(&mut self, question: &QuizQuestion) -> bool {
-        if self.script().asks() {
+    pub(super) fn poll_question_step(&mut self, question: &QuizQuestion) -> bool {
+        if self.script().is_awaiting_answer() {
             return false;
         }
         if self.script().is_interactive() {
-            return self.wait(StepProgress::Asking(self.now()));
+            return self.keep_step_waiting(StepProgress::Asking(self.now()));
         }
-        self.finish(true, format!("{} choices", question.choices.len()))
+        self.finish_step(true, format!("{} choices", question.choices.len()))
     }
 }

@@ -10,10 +10,12 @@ use crate::model::{Group, Lab, OpId};
 /// Handles a user's command, which started these operations. If the lesson asked for it, it counts as the lesson's action. Otherwise
 /// the cluster may no longer match the lesson, and the journal says what was expected and how to undo the command.
 pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Option<Command>) {
-    let Some(mut playing) = LessonRunner::of(lab).filter(|playing| !playing.script().is_over()) else { return };
-    let names = playing.lab.groups.iter().flat_map(Group::names);
+    let Some(mut playing) = LessonRunner::for_active_lesson(lab).filter(|playing| !playing.script().is_over()) else {
+        return;
+    };
+    let names = playing.lab.groups.iter().flat_map(Group::node_names);
     if playing.script().expected_command().is_some_and(|wanted| wanted.is_equivalent(command, names)) {
-        playing.start_action();
+        playing.mark_action_start();
         playing.script_mut().record_sql(command, ops);
         playing.script_mut().progress =
             StepProgress::Running { index: 0, ops: Some(ops.to_vec()), since: playing.now() };
@@ -38,20 +40,20 @@ impl LessonRunner<'_> {
         if let Some(wanted) = script.expected_command() {
             let back = undo.map_or(String::new(), |undo| format!("`{undo}` undoes yours, and "));
             let text = format!("the lesson asks for `{wanted}`, not for `{command}`: {back}`[` restarts the chapter");
-            self.say(Tone::Plain, text);
+            self.log_to_journal(Tone::Plain, text);
         }
     }
 
     /// Whether the learner runs this step's command. With autoplay the lab runs it.
-    fn is_learner_action(&self, at: usize) -> bool {
+    fn is_learner_action(&self, step_index: usize) -> bool {
         let script = self.script();
-        script.steps.get(at).is_some_and(|step| step.by_learner)
+        script.steps.get(step_index).is_some_and(|step| step.by_learner)
             && script.autoplay_since.is_none()
             && script.is_interactive()
     }
 
     /// Whether the next step is the learner's action: the text before it stays on the screen meanwhile.
-    pub(super) fn is_learner_next(&self) -> bool {
+    pub(super) fn is_next_step_learner_action(&self) -> bool {
         self.is_learner_action(self.script().at + 1)
     }
 
@@ -66,12 +68,12 @@ impl LessonRunner<'_> {
 
     /// A check or an action failed. If the learner has deviated from the lesson, it is suspended instead of ending.
     /// Returns whether it does.
-    pub(super) fn suspend(&mut self) -> bool {
-        let is_learners = self.script().is_interactive() && !self.shows_solution();
+    pub(super) fn suspend_if_learner_deviated(&mut self) -> bool {
+        let is_learners = self.script().is_interactive() && !self.is_step_in_shown_solution();
         let Some(command) = self.script().deviating_command.clone().filter(|_| is_learners) else { return false };
         if self.script().condition_broken_at.is_none() {
             let text = "was not part of the lesson. The lesson is paused: Space resets the cluster and resumes it.";
-            self.say(Tone::Plain, format!("`{command}` {text}"));
+            self.log_to_journal(Tone::Plain, format!("`{command}` {text}"));
         }
         self.script_mut().condition_broken_at = Some(self.now());
         self.script_mut().interfering_command = Some(command);

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::{Command, nearest};
+use crate::model::commands::{Command, closest_spelling};
 use crate::model::lessons::script::{Script, Step, StepProgress};
 use crate::model::{NodeName, Stamp};
 
@@ -60,7 +60,7 @@ impl FromStr for HighlightTarget {
             return Ok(Self::Part(*part));
         }
         let words = || SCREEN_PARTS.iter().map(|(word, _)| *word);
-        let near = || nearest(text, words()).map_or(String::new(), |near| format!("; did you mean `{near}`?"));
+        let near = || closest_spelling(text, words()).map_or(String::new(), |near| format!("; did you mean `{near}`?"));
         let wrong = |_| format!("expected a node name or one of {}{}", words().collect::<Vec<_>>().join(", "), near());
         text.parse().map(Self::Node).map_err(wrong)
     }
@@ -91,31 +91,34 @@ impl TryFrom<String> for HighlightTarget {
 
 impl Script {
     /// The step whose text is on the screen: its metrics are shown.
-    pub fn text_step(&self) -> Option<&Step> {
-        self.steps.get(self.text_at()?)
+    pub fn displayed_text_step(&self) -> Option<&Step> {
+        self.steps.get(self.displayed_text_index()?)
     }
 
     /// The highlights of the current text.
     pub fn highlights(&self) -> &[HighlightTarget] {
         // Before the first hint, a mark would give away the cause of an incident.
-        let gives_away = !self.goal().is_empty() && self.hints == 0;
-        let step = self.text_step().filter(|_| self.reread.is_none() && !gives_away);
+        let gives_away = !self.current_goal_conditions().is_empty() && self.hints == 0;
+        let step = self.displayed_text_step().filter(|_| self.reread.is_none() && !gives_away);
         step.map_or(&[], |step| &step.highlights)
     }
 
     /// The number of the current text, from 1, and how many texts there are. Checks and actions don't count.
-    pub fn page(&self) -> (usize, usize) {
-        (self.text_at().map_or(0, |at| self.page_of(at)), self.page_of(self.steps.len()))
+    pub fn page_number_and_total(&self) -> (usize, usize) {
+        (
+            self.displayed_text_index().map_or(0, |at| self.page_number_of_step(at)),
+            self.page_number_of_step(self.steps.len()),
+        )
     }
 
     /// How many texts there are up to a step, its own among them.
-    pub fn page_of(&self, step: usize) -> usize {
+    pub fn page_number_of_step(&self, step: usize) -> usize {
         self.steps.iter().take(step + 1).filter(|step| step.is_text()).count()
     }
 
     /// The command that the lesson now leaves to the learner.
     pub fn expected_command(&self) -> Option<&Command> {
-        if let (StepProgress::AwaitingLearner(_), [wanted]) = (&self.progress, self.step()?.commands()) {
+        if let (StepProgress::AwaitingLearner(_), [wanted]) = (&self.progress, self.current_step()?.commands()) {
             Some(wanted)
         } else {
             None
@@ -129,7 +132,7 @@ impl Script {
     }
 
     /// The user's command that broke the lesson's condition, while the lesson is suspended for it.
-    pub fn suspended_by(&self, now: Stamp) -> Option<&str> {
+    pub fn suspending_command(&self, now: Stamp) -> Option<&str> {
         let reads = matches!(self.progress, StepProgress::Reading(_));
         let is_away = if reads { self.is_text_stale(now) } else { self.condition_broken_at.is_some() };
         self.interfering_command.as_deref().filter(|_| is_away)

@@ -14,7 +14,7 @@ const WORD_MS: usize = 320;
 
 impl Script {
     /// The current reading speed, as a multiple of the usual pace.
-    pub fn pace(&self) -> f64 {
+    pub fn reading_speed_factor(&self) -> f64 {
         let last = SPEEDS.len() - 1;
         SPEEDS[usize::try_from(self.speed.saturating_add(DEFAULT_SPEED)).unwrap_or(0).min(last)]
     }
@@ -28,28 +28,28 @@ impl Script {
 
     /// With autoplay: how many milliseconds the text still stays, and how many in all. None if the lesson waits for the user or for a
     /// condition, or if an earlier text is read again.
-    pub fn autoplay_countdown(&self, now: Stamp) -> Option<(u64, u64)> {
+    pub fn autoplay_left_and_total_ms(&self, now: Stamp) -> Option<(u64, u64)> {
         let (StepProgress::Reading(since) | StepProgress::AwaitingLearner(since), Some(auto), None) =
             (&self.progress, self.autoplay_since, self.reread)
         else {
             return None;
         };
-        let whole = ((self.words_on_screen() * WORD_MS + BASE_MS) as f64 / self.pace()) as u64;
+        let whole = ((self.words_on_screen() * WORD_MS + BASE_MS) as f64 / self.reading_speed_factor()) as u64;
         Some((whole.saturating_sub(now.ms_since((*since).max(auto))), whole))
     }
 
     fn words_on_screen(&self) -> usize {
-        match self.text_step().map(|s| &s.kind) {
-            Some(StepKind::Say(text) | StepKind::Observe(text)) => words(text),
-            Some(StepKind::Reveal(of)) => {
-                self.question(*of).map_or(0, |q| words(&q.text) + words(q.correct_choice()) + words(&q.why))
-            }
+        match self.displayed_text_step().map(|s| &s.kind) {
+            Some(StepKind::Say(text) | StepKind::Observe(text)) => count_words(text),
+            Some(StepKind::Reveal(of)) => self
+                .question_at_step(*of)
+                .map_or(0, |q| count_words(&q.text) + count_words(q.correct_choice()) + count_words(&q.why)),
             _ => 0,
         }
     }
 }
 
 /// The marks of markdown don't count.
-fn words(text: &str) -> usize {
+fn count_words(text: &str) -> usize {
     text.split_whitespace().filter(|word| word.chars().any(char::is_alphanumeric)).count()
 }

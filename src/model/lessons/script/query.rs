@@ -33,51 +33,51 @@ pub struct ExpectedResult {
 
 impl ExpectedResult {
     /// What is wrong with a result, if something is.
-    pub fn mismatch(&self, got: &SqlResult) -> Option<String> {
-        match (&self.error, &got.error) {
+    pub fn describe_mismatch(&self, actual: &SqlResult) -> Option<String> {
+        match (&self.error, &actual.error) {
             (None, Some((state, message))) => return Some(format!("SQLSTATE {state}: {message}")),
             (Some(expected), None) => return Some(format!("no error, where SQLSTATE {expected} was expected")),
             (Some(expected), Some((state, message))) if expected != state => {
                 return Some(format!("SQLSTATE {state} ({message}), where {expected} was expected"));
             }
-            (None, None) if got.timed_out => return Some("no answer: the statement may still run".to_owned()),
+            (None, None) if actual.timed_out => return Some("no answer: the statement may still run".to_owned()),
             _ => {}
         }
         if let Some(part) = &self.notice
-            && !got.notices.iter().any(|n| n.contains(part))
+            && !actual.notices.iter().any(|n| n.contains(part))
         {
-            let notices = if got.notices.is_empty() { "none".to_owned() } else { got.notices.join("; ") };
+            let notices = if actual.notices.is_empty() { "none".to_owned() } else { actual.notices.join("; ") };
             return Some(format!("no notice with \"{part}\"; there was {notices}"));
         }
         let rows = self.rows.as_ref()?;
-        let found = rows_as_text(got);
-        (found != *rows || got.more > 0)
-            .then(|| format!("rows {}, where {} was expected", first_rows(&found), first_rows(rows)))
+        let found = rows_as_text(actual);
+        (found != *rows || actual.more > 0)
+            .then(|| format!("rows {}, where {} was expected", format_first_rows(&found), format_first_rows(rows)))
     }
 }
 
 impl Script {
     /// Whether the current step is retrying its statement.
     pub fn is_retrying(&self) -> bool {
-        self.step().and_then(Step::query).is_some() && self.progress.index() > 0
+        self.current_step().and_then(Step::query).is_some() && self.progress.command_or_attempt_index() > 0
     }
 
     /// Whether this is not the answer that the current step waits for, and there is time for another try.
-    pub fn should_retry(&self, op: OpId, got: &SqlResult, now: Stamp) -> bool {
-        let Some(query) = self.step().and_then(Step::query) else { return false };
+    pub fn should_retry(&self, op: OpId, actual: &SqlResult, now: Stamp) -> bool {
+        let Some(query) = self.current_step().and_then(Step::query) else { return false };
         let StepProgress::Running { ops: Some(ops), since, .. } = &self.progress else { return false };
         let has_time = query.within_ms.is_some_and(|ms| now.ms_since(*since) < ms);
-        has_time && ops.contains(&op) && query.expected.mismatch(got).is_some()
+        has_time && ops.contains(&op) && query.expected.describe_mismatch(actual).is_some()
     }
 }
 
-fn rows_as_text(got: &SqlResult) -> Vec<Vec<String>> {
+fn rows_as_text(actual: &SqlResult) -> Vec<Vec<String>> {
     let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "NULL".to_owned());
-    got.rows.iter().map(|row| row.iter().map(text).collect()).collect()
+    actual.rows.iter().map(|row| row.iter().map(text).collect()).collect()
 }
 
 /// The first rows in one line: `(1, a) (2, b)`.
-fn first_rows(rows: &[Vec<String>]) -> String {
+fn format_first_rows(rows: &[Vec<String>]) -> String {
     const MAX_ROWS: usize = 5;
     let row = |row: &Vec<String>| if row.len() == 1 { row[0].clone() } else { format!("({})", row.join(", ")) };
     let first = rows.iter().take(MAX_ROWS).map(row).collect::<Vec<_>>().join(" ");
@@ -89,13 +89,13 @@ fn first_rows(rows: &[Vec<String>]) -> String {
 }
 
 /// A result in one line: rows, error or command tag, then the notices.
-pub fn summarize_result(got: &SqlResult) -> String {
-    let main = match &got.error {
+pub fn summarize_result(actual: &SqlResult) -> String {
+    let main = match &actual.error {
         Some((state, message)) => format!("SQLSTATE {state}: {message}"),
-        None if got.columns.is_empty() => got.tag.clone(),
-        None => first_rows(&rows_as_text(got)),
+        None if actual.columns.is_empty() => actual.tag.clone(),
+        None => format_first_rows(&rows_as_text(actual)),
     };
-    let notices = got.notices.iter().map(|n| format!("; {n}"));
+    let notices = actual.notices.iter().map(|n| format!("; {n}"));
     std::iter::once(main).chain(notices).collect()
 }
 
@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn running_statement_is_a_mismatch() {
         let late = SqlResult { timed_out: true, ..SqlResult::default() };
-        assert_eq!(ExpectedResult::default().mismatch(&SqlResult::default()), None);
-        assert!(ExpectedResult::default().mismatch(&late).is_some_and(|why| why.contains("still run")));
+        assert_eq!(ExpectedResult::default().describe_mismatch(&SqlResult::default()), None);
+        assert!(ExpectedResult::default().describe_mismatch(&late).is_some_and(|why| why.contains("still run")));
     }
 }

@@ -35,7 +35,7 @@ impl HiddenEntries {
     }
 
     /// The nearest entry that is not hidden; an earlier one, if there is any.
-    pub fn nearest(&self, entry: usize) -> usize {
+    pub fn nearest_visible_entry(&self, entry: usize) -> usize {
         let [task, question] = &self.0;
         match entry.max(task.end) {
             n if !question.contains(&n) => n,
@@ -47,13 +47,13 @@ impl HiddenEntries {
 
 impl Script {
     /// The question of a step.
-    pub fn question(&self, step: usize) -> Option<&QuizQuestion> {
+    pub fn question_at_step(&self, step: usize) -> Option<&QuizQuestion> {
         if let StepKind::Ask(question) = &self.steps.get(step)?.kind { Some(question) } else { None }
     }
 
     /// Whether the question of a step was answered rightly; None if it has no answer.
     pub fn is_answered_correctly(&self, step: usize) -> Option<bool> {
-        Some(*self.answers.get(&step)? == self.question(step)?.answer)
+        Some(*self.answers.get(&step)? == self.question_at_step(step)?.answer)
     }
 
     /// The right answer to the question of a step, and whether the user's was right.
@@ -63,31 +63,31 @@ impl Script {
             Some(false) => "Not quite. ",
             None => "",
         };
-        self.question(step)
+        self.question_at_step(step)
             .map_or(String::new(), |question| format!("{feedback}The answer is: {}", question.correct_choice()))
     }
 
     /// Right answers and all answers, to the questions whose answer was shown.
-    pub fn score(&self) -> (usize, usize) {
-        let revealed = self.steps.iter().take(self.at).filter_map(Step::reveals);
+    pub fn correct_and_total_answers(&self) -> (usize, usize) {
+        let revealed = self.steps.iter().take(self.at).filter_map(Step::revealed_question_index);
         let answered: Vec<bool> = revealed.filter_map(|step| self.is_answered_correctly(step)).collect();
         (answered.iter().filter(|right| **right).count(), answered.len())
     }
 
     /// Whether a question waits for its answer.
-    pub fn asks(&self) -> bool {
+    pub fn is_awaiting_answer(&self) -> bool {
         matches!(self.progress, StepProgress::Asking(_))
     }
 
     /// What the journal hides: the preparation of a task, and while a question is asked, what was done for it since the text before.
-    pub fn hidden_entries(&self) -> HiddenEntries {
+    pub fn hidden_journal_entries(&self) -> HiddenEntries {
         let ended = |step: usize| self.results.get(step).map_or(0, |result| result.after);
-        let before = self.steps.get(..self.at).filter(|_| self.asks());
+        let before = self.steps.get(..self.at).filter(|_| self.is_awaiting_answer());
         let question = before.map_or(0..0, |steps| {
             let from = steps.iter().rposition(Step::is_text).map_or(0, ended);
             from..self.at.checked_sub(1).map_or(0, ended)
         });
-        HiddenEntries([0..self.journal_from(), question])
+        HiddenEntries([0..self.first_visible_journal_entry(), question])
     }
 }
 
@@ -103,10 +103,10 @@ mod tests {
     #[test]
     fn nearest_skips_hidden_entries() {
         let hidden = HiddenEntries([0..3, 5..8]);
-        let nearest: Vec<usize> = (0..10).map(|n| hidden.nearest(n)).collect();
+        let nearest: Vec<usize> = (0..10).map(|n| hidden.nearest_visible_entry(n)).collect();
         assert_eq!(nearest, [3, 3, 3, 3, 4, 4, 4, 4, 8, 9]);
         assert!(nearest.iter().all(|n| !hidden.contains(*n)));
-        assert_eq!(HiddenEntries([0..0, 0..2]).nearest(1), 2);
+        assert_eq!(HiddenEntries([0..0, 0..2]).nearest_visible_entry(1), 2);
     }
 
     #[test]

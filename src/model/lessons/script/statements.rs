@@ -27,9 +27,11 @@ impl Script {
 
     /// What ran between the text before and the one on the screen. A question has none: it could be answered by what ran before it,
     /// so that comes with the answer. A task has none either: its preparation gives the cause away.
-    pub fn statements_of_text(&self) -> &[LessonStatement] {
+    pub fn statements_before_shown_text(&self) -> &[LessonStatement] {
         let asks_or_hides = |at: usize| matches!(self.steps[at].kind, StepKind::Ask(_) | StepKind::Task(_));
-        let Some(text) = self.text_at().filter(|at| !asks_or_hides(*at) && self.journal_from() == 0) else {
+        let Some(text) =
+            self.displayed_text_index().filter(|at| !asks_or_hides(*at) && self.first_visible_journal_entry() == 0)
+        else {
             return &[];
         };
         let is_read = |at: &usize| self.steps[*at].is_text() && !matches!(self.steps[*at].kind, StepKind::Ask(_));

@@ -114,7 +114,7 @@ impl Step {
     }
 
     /// Its `kind` in reports and pages, such as "say" or "do". `observe` keeps its released name, and "reveal" follows an `ask`.
-    pub fn word(&self) -> &'static str {
+    pub fn kind_name(&self) -> &'static str {
         match self.kind {
             StepKind::Say(_) => "say",
             StepKind::Observe(_) => "look",
@@ -131,7 +131,7 @@ impl Step {
     }
 
     /// Whether it checks something: an expectation, a goal, a certain result of SQL, or the condition of a text.
-    pub fn checks(&self) -> bool {
+    pub fn has_check(&self) -> bool {
         let expects = matches!(self.kind, StepKind::Expect { .. } | StepKind::Goal { .. }) || self.holds.is_some();
         let expects_result = self.query().is_some_and(|query| query.expected != ExpectedResult::default());
         !self.is_solution && (expects || expects_result)
@@ -158,7 +158,7 @@ impl Step {
     }
 
     /// The step of the question that it answers.
-    pub fn reveals(&self) -> Option<usize> {
+    pub fn revealed_question_index(&self) -> Option<usize> {
         if let StepKind::Reveal(question) = self.kind { Some(question) } else { None }
     }
 

@@ -7,13 +7,13 @@ use crate::model::lessons::script::{Script, Step, StepKind};
 
 impl Script {
     /// The conditions of the current goal; empty if the learner has no task now.
-    pub fn goal(&self) -> &[Condition] {
-        self.step().filter(|step| is_goal(step)).map_or(&[], Step::conditions)
+    pub fn current_goal_conditions(&self) -> &[Condition] {
+        self.current_step().filter(|step| is_goal(step)).map_or(&[], Step::conditions)
     }
 
     /// The first step of the lab's solution for the current goal, if it has one.
-    pub fn solution_start(&self) -> Option<usize> {
-        let before = self.steps.get(..self.at).filter(|_| !self.goal().is_empty())?;
+    pub fn first_solution_step(&self) -> Option<usize> {
+        let before = self.steps.get(..self.at).filter(|_| !self.current_goal_conditions().is_empty())?;
         let steps = before.iter().rev().take_while(|step| step.is_solution).count();
         (steps > 0).then(|| self.at - steps)
     }
@@ -21,13 +21,13 @@ impl Script {
     /// Whether the next hint is the lab's solution: all others were taken.
     pub fn can_show_solution(&self) -> bool {
         !self.showing_solution
-            && self.solution_start().is_some()
-            && self.step().is_some_and(|step| self.hints >= step.hints.len())
+            && self.first_solution_step().is_some()
+            && self.current_step().is_some_and(|step| self.hints >= step.hints.len())
     }
 
     /// The first journal entry that a learner may see. A task may hide what prepared it, until its goal is reached.
-    pub fn journal_from(&self) -> usize {
-        let open = |task: &usize| (self.first_setup_step(*task)..=self.goal_of(*task)).contains(&self.at);
+    pub fn first_visible_journal_entry(&self) -> usize {
+        let open = |task: &usize| (self.first_setup_step(*task)..=self.goal_step_of_task(*task)).contains(&self.at);
         let mut hiding = (0..self.steps.len()).filter(|at| self.steps[*at].hides_journal);
         match hiding.find(open).filter(|_| self.interactive) {
             Some(task) => self.results.get(task).map_or(usize::MAX, |result| result.after),
@@ -36,17 +36,18 @@ impl Script {
     }
 
     /// The first step that prepares this task: the one after the goal before it.
-    fn first_setup_step(&self, task: usize) -> usize {
-        self.steps[..task].iter().rposition(is_goal).map_or(0, |before| before + 1)
+    fn first_setup_step(&self, task_step: usize) -> usize {
+        self.steps[..task_step].iter().rposition(is_goal).map_or(0, |before| before + 1)
     }
 
-    fn goal_of(&self, task: usize) -> usize {
-        task + self.steps[task..].iter().position(is_goal).unwrap_or(0)
+    fn goal_step_of_task(&self, task_step: usize) -> usize {
+        task_step + self.steps[task_step..].iter().position(is_goal).unwrap_or(0)
     }
 
     /// The actions that prepare each task: until its goal is reached, they would give the cause away.
-    fn preparations(&self) -> Vec<Range<usize>> {
-        let is_task = |at: &usize| matches!(self.steps[*at].kind, StepKind::Task(_)) && self.at <= self.goal_of(*at);
+    fn task_setup_step_ranges(&self) -> Vec<Range<usize>> {
+        let is_task =
+            |at: &usize| matches!(self.steps[*at].kind, StepKind::Task(_)) && self.at <= self.goal_step_of_task(*at);
         let from = |task: usize| match self.steps[..task].iter().rposition(Step::is_text) {
             // What earlier texts described is known, unless the task hides that, too.
             Some(text) if !self.steps[task].hides_journal => text,
@@ -57,8 +58,8 @@ impl Script {
 
     /// The steps that a learner sees: not the lab's solution, unless it is shown, not the checks that are still to come, and not what
     /// prepares a task.
-    pub fn listed(&self) -> impl Iterator<Item = (usize, &Step)> {
-        let preparations = self.preparations();
+    pub fn steps_visible_to_learner(&self) -> impl Iterator<Item = (usize, &Step)> {
+        let preparations = self.task_setup_step_ranges();
         let is_listed = move |at: usize, step: &Step| {
             let waits = matches!(step.kind, StepKind::Wait { .. } | StepKind::Expect { .. });
             let gives_away = !step.is_text() && preparations.iter().any(|steps| steps.contains(&at));

@@ -124,7 +124,7 @@ impl fmt::Display for LinkDelay {
 }
 
 impl LinkFaultKind {
-    fn row(self) -> [&'static str; 3] {
+    fn verb_state_and_symbol(self) -> [&'static str; 3] {
         match self {
             Self::Cut => ["cut", "cut", "╳"],
             Self::Refuse => ["refuse", "refused", "⊘"],
@@ -135,22 +135,22 @@ impl LinkFaultKind {
     }
 
     /// The verb of its command.
-    pub fn verb(self) -> &'static str {
-        self.row()[0]
+    pub fn command_verb(self) -> &'static str {
+        self.verb_state_and_symbol()[0]
     }
 
     /// The state of a link that has it.
-    pub fn kind(self) -> &'static str {
-        self.row()[1]
+    pub fn link_state_name(self) -> &'static str {
+        self.verb_state_and_symbol()[1]
     }
 
     /// Its sign on the screen.
-    pub fn sign(self) -> &'static str {
-        self.row()[2]
+    pub fn display_symbol(self) -> &'static str {
+        self.verb_state_and_symbol()[2]
     }
 
     /// Its size, such as the delay; empty if it has none.
-    pub fn amount(self) -> String {
+    pub fn format_amount(self) -> String {
         match self {
             Self::Cut | Self::Refuse => String::new(),
             Self::Slow(slow) => slow.to_string(),
@@ -160,12 +160,12 @@ impl LinkFaultKind {
     }
 
     /// Its text in a badge.
-    pub fn word(self) -> String {
+    pub fn badge_text(self) -> String {
         match self {
-            Self::Cut | Self::Refuse => self.kind().to_owned(),
-            Self::Slow(_) => format!("slow {}", self.amount()),
-            Self::Throttle(_) => self.amount(),
-            Self::Expire(_) => format!("resets after {}", self.amount()),
+            Self::Cut | Self::Refuse => self.link_state_name().to_owned(),
+            Self::Slow(_) => format!("slow {}", self.format_amount()),
+            Self::Throttle(_) => self.format_amount(),
+            Self::Expire(_) => format!("resets after {}", self.format_amount()),
         }
     }
 }
@@ -173,7 +173,7 @@ impl LinkFaultKind {
 impl fmt::Display for LinkFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let arrow = if self.both { "–" } else { "→" };
-        write!(f, "{}{arrow}{} {}", self.from, self.to, self.kind.word())
+        write!(f, "{}{arrow}{} {}", self.from, self.to, self.kind.badge_text())
     }
 }
 
@@ -210,7 +210,7 @@ mod tests {
             assert_eq!(text.parse::<LinkDelay>(), Err(LinkSyntaxError), "{text}");
         }
         for (text, same) in [("1MB/s", "1MB/s"), ("1.5MB/s", "1536kB/s"), ("500B/s", "500B/s"), ("1024kB/s", "1MB/s")] {
-            assert_eq!(LinkFaultKind::Throttle(rate(text).unwrap()).amount(), same);
+            assert_eq!(LinkFaultKind::Throttle(rate(text).unwrap()).format_amount(), same);
         }
         for text in ["1MB", "0B/s", "MB/s", "1mb/s", "-1B/s"] {
             assert_eq!(rate(text), None, "{text}");

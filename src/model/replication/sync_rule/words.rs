@@ -1,7 +1,7 @@
 //! What a synchronous rule means now, as sentences for a learner.
 
 use crate::model::basics::terms::CommitLevel;
-use crate::model::basics::text::{joined, plural, singular_or_plural};
+use crate::model::basics::text::{count_with_noun, joined, singular_or_plural};
 use crate::model::replication::sync_rule::SyncRule;
 
 /// The replication status of a sync candidate, as seen from the server that has the rule.
@@ -51,7 +51,7 @@ pub struct RuleContext<'a> {
 /// What a commit waits for under this rule now.
 pub fn explain(rule: &SyncRule, context: &RuleContext) -> String {
     let RuleContext { server, level, sync_candidates, followed, others } = *context;
-    if !level.waits() {
+    if !level.waits_for_standbys() {
         let tail = if rule.is_on() { " The rule doesn't matter to them." } else { "" };
         let before = if level == CommitLevel::Off {
             "before anything is on disk".to_owned()
@@ -81,9 +81,9 @@ pub fn explain(rule: &SyncRule, context: &RuleContext) -> String {
     let (apart, all): (Vec<_>, Vec<_>) = sync_candidates.iter().cloned().partition(|c| c.follows.is_some());
     let mut text = match rule {
         _ if all.is_empty() && !apart.is_empty() => NO_SYNC_STANDBY.to_owned(),
-        SyncRule::Any(k, _) => explain_any(*k, &all, apart.len(), done, star),
+        SyncRule::Any(k, _) => explain_any_rule(*k, &all, apart.len(), done, star),
         SyncRule::First(k, _) if star => explain_first_wildcard(*k, &all, done, server),
-        SyncRule::First(k, _) => explain_first(*k, &all, apart.len(), done, server),
+        SyncRule::First(k, _) => explain_first_rule(*k, &all, apart.len(), done, server),
         SyncRule::Off => String::new(),
     };
     for behind in all.iter().filter(|c| c.state == Some(CandidateState::CatchingUp)) {
@@ -101,107 +101,130 @@ pub fn explain(rule: &SyncRule, context: &RuleContext) -> String {
 
 const NO_SYNC_STANDBY: &str = "No standby that counts is connected: commits wait.";
 
-fn connected(all: &[SyncCandidate]) -> Vec<(&str, CandidateState)> {
+fn connected_candidates(all: &[SyncCandidate]) -> Vec<(&str, CandidateState)> {
     let counts = |s: &CandidateState| ![CandidateState::Disconnected, CandidateState::CatchingUp].contains(s);
     all.iter().filter_map(|c| Some((c.name.as_str(), c.state.filter(counts)?))).collect()
 }
 
 /// `listed`: how many standbys the rule can ever find; None if `*` may find any number.
-fn too_few(k: u32, here: usize, listed: Option<usize>) -> String {
-    match listed.filter(|listed| (k as usize) > *listed) {
+fn describe_too_few_standbys(required: u32, connected_count: usize, listed: Option<usize>) -> String {
+    match listed.filter(|listed| (required as usize) > *listed) {
         Some(listed) => {
             let lists = if listed == 0 { "none".to_owned() } else { format!("only {listed}") };
-            format!("The rule asks for {} but lists {lists}: no commit can ever return.", plural(k.into(), "standby"))
+            format!(
+                "The rule asks for {} but lists {lists}: no commit can ever return.",
+                count_with_noun(required.into(), "standby")
+            )
         }
-        None if here == 0 => NO_SYNC_STANDBY.to_owned(),
-        None => format!("{}: commits wait.", describe_shortfall(here, k, "stream")),
+        None if connected_count == 0 => NO_SYNC_STANDBY.to_owned(),
+        None => format!("{}: commits wait.", describe_shortfall(connected_count, required, "stream")),
     }
 }
 
 /// `here`: how many of the required standbys do it, at least 1; `verb`: what they do, in the plural.
-fn describe_shortfall(here: usize, k: u32, verb: &str) -> String {
-    match here {
-        1 => format!("Only 1 of the {k} required standbys {verb}s"),
-        _ => format!("Only {here} of the {k} required standbys {verb}"),
+fn describe_shortfall(actual: usize, required: u32, verb: &str) -> String {
+    match actual {
+        1 => format!("Only 1 of the {required} required standbys {verb}s"),
+        _ => format!("Only {actual} of the {required} required standbys {verb}"),
     }
 }
 
-fn has_or_have(k: u32) -> &'static str {
-    singular_or_plural(k.into(), "has", "have")
+fn has_or_have(count: u32) -> &'static str {
+    singular_or_plural(count.into(), "has", "have")
 }
 
 /// What holds commits up, or may; `wait` says which. None: nothing does now.
-fn blocked_by(counting: &[(&str, CandidateState)], wait: &str, server: &str) -> Option<String> {
+fn describe_commit_blockers(counting: &[(&str, CandidateState)], wait_phrase: &str, server: &str) -> Option<String> {
     let (name, standing) = counting.iter().find(|(_, s)| *s != CandidateState::Healthy)?;
     Some(match standing {
-        CandidateState::Paused => format!(" Replay on {name} is paused{wait}."),
-        CandidateState::NoReplay => format!(" {name} replays nothing{wait}."),
+        CandidateState::Paused => format!(" Replay on {name} is paused{wait_phrase}."),
+        CandidateState::NoReplay => format!(" {name} replays nothing{wait_phrase}."),
         CandidateState::Healthy
         | CandidateState::Silent
         | CandidateState::CatchingUp
         | CandidateState::Disconnected => {
-            format!(" {name} is silent but still counts as connected{wait} until {server} gives up on it.")
+            format!(" {name} is silent but still counts as connected{wait_phrase} until {server} gives up on it.")
         }
     })
 }
 
 /// With `*` several standbys may have one priority: PostgreSQL chooses which of them counts, and the manual guarantees no order.
-fn explain_first_wildcard(k: u32, all: &[SyncCandidate], done: &str, server: &str) -> String {
-    let here = connected(all);
-    let who = match k {
+fn explain_first_wildcard(required: u32, all: &[SyncCandidate], confirmed_phrase: &str, server: &str) -> String {
+    let here = connected_candidates(all);
+    let who = match required {
         1 => "the first standby that connects".to_owned(),
-        _ => format!("the first {k} standbys that connect"),
+        _ => format!("the first {required} standbys that connect"),
     };
-    let lead = format!("A commit returns only after {who} {} {done} it (* matches any name).", has_or_have(k));
-    if here.len() < k as usize {
-        return format!("{lead} {}", too_few(k, here.len(), None));
+    let lead = format!(
+        "A commit returns only after {who} {} {confirmed_phrase} it (* matches any name).",
+        has_or_have(required)
+    );
+    if here.len() < required as usize {
+        return format!("{lead} {}", describe_too_few_standbys(required, here.len(), None));
     }
     let list = joined(here.iter().map(|(name, _)| name), ", ");
-    let wait = if here.len() == k as usize { ", so commits wait" } else { ": if it is one that counts, commits wait" };
-    let held = blocked_by(&here, wait, server);
+    let wait =
+        if here.len() == required as usize { ", so commits wait" } else { ": if it is one that counts, commits wait" };
+    let held = describe_commit_blockers(&here, wait, server);
     let held = held.unwrap_or_else(|| " If one that counts freezes, commits wait.".to_owned());
     format!("{lead} PostgreSQL chooses from {list}.{held}")
 }
 
-fn explain_first(k: u32, all: &[SyncCandidate], apart: usize, done: &str, server: &str) -> String {
-    let here = connected(all);
-    if here.len() < k as usize {
-        return too_few(k, here.len(), Some(all.len() + apart));
+fn explain_first_rule(
+    required: u32,
+    all: &[SyncCandidate],
+    following_others: usize,
+    confirmed_phrase: &str,
+    server: &str,
+) -> String {
+    let here = connected_candidates(all);
+    if here.len() < required as usize {
+        return describe_too_few_standbys(required, here.len(), Some(all.len() + following_others));
     }
-    let (sync, spare) = here.split_at(k as usize);
+    let (sync, spare) = here.split_at(required as usize);
     let list = joined(sync.iter().map(|(name, _)| name), " and ");
     let one = if sync.len() == 1 { &list } else { "one of them" };
-    let then = match (spare.first(), blocked_by(sync, ", so commits wait", server)) {
+    let then = match (spare.first(), describe_commit_blockers(sync, ", so commits wait", server)) {
         (Some((next, _)), Some(held)) => format!("disconnects, {next} takes over.{held}"),
         (Some((next, _)), None) => format!("disconnects, {next} takes over. If {one} freezes, commits wait."),
         (None, Some(held)) => format!("disconnects, commits wait.{held}"),
         (None, None) => "disconnects or freezes, commits wait.".to_owned(),
     };
-    format!("A commit returns only after {list} {} {done} it. If {one} {then}", has_or_have(k))
+    format!("A commit returns only after {list} {} {confirmed_phrase} it. If {one} {then}", has_or_have(required))
 }
 
 /// `apart`: how many listed standbys follow another server.
-fn explain_any(k: u32, all: &[SyncCandidate], apart: usize, done: &str, star: bool) -> String {
+fn explain_any_rule(
+    required: u32,
+    all: &[SyncCandidate],
+    following_others: usize,
+    confirmed_phrase: &str,
+    has_wildcard: bool,
+) -> String {
     let healthy = all.iter().filter(|c| c.state == Some(CandidateState::Healthy)).count();
     let names: Vec<&str> = all.iter().map(|c| c.name.as_str()).collect();
     let who = match names.join(", ") {
-        all if star && k == 1 => format!("any standby that connects ({all})"),
-        all if star => format!("any {k} standbys that connect ({all})"),
-        _ if names.len() == k as usize => names.join(" and "),
-        all => format!("any {k} of {all}"),
+        all if has_wildcard && required == 1 => format!("any standby that connects ({all})"),
+        all if has_wildcard => format!("any {required} standbys that connect ({all})"),
+        _ if names.len() == required as usize => names.join(" and "),
+        all => format!("any {required} of {all}"),
     };
-    if (k as usize) > names.len() {
-        return too_few(k, healthy, Some(names.len() + apart).filter(|_| !star));
+    if (required as usize) > names.len() {
+        return describe_too_few_standbys(
+            required,
+            healthy,
+            Some(names.len() + following_others).filter(|_| !has_wildcard),
+        );
     }
     let more = if healthy < names.len() { " more" } else { "" };
-    let then = match (healthy.checked_sub(k as usize), &names[..]) {
-        (_, [one]) if healthy == 0 && !star => format!("{one} does not answer: commits wait."),
+    let then = match (healthy.checked_sub(required as usize), &names[..]) {
+        (_, [one]) if healthy == 0 && !has_wildcard => format!("{one} does not answer: commits wait."),
         _ if healthy == 0 => "None answers: commits wait.".to_owned(),
-        (None, _) => format!("{} now: commits wait.", describe_shortfall(healthy, k, "answer")),
+        (None, _) => format!("{} now: commits wait.", describe_shortfall(healthy, required, "answer")),
         (Some(0), _) => format!("If one{more} standby fails, commits wait."),
         (Some(spare), _) => format!("If {}{more} standbys fail, commits wait.", spare + 1),
     };
-    format!("A commit returns when {who} {} {done} it. {then}", has_or_have(k))
+    format!("A commit returns when {who} {} {confirmed_phrase} it. {then}", has_or_have(required))
 }
 
 #[cfg(test)]
@@ -210,7 +233,7 @@ mod tests {
 
     #[test]
     fn rule_naming_only_its_own_server_lists_no_standby() {
-        let empty_rule = "first 1 (p)".parse::<SyncRule>().unwrap().on("p");
+        let empty_rule = "first 1 (p)".parse::<SyncRule>().unwrap().effective_on("p");
         let context =
             RuleContext { server: "p", level: CommitLevel::On, sync_candidates: &[], followed: true, others: &[] };
         let text = "The rule asks for 1 standby but lists none: no commit can ever return.";

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::OPERATION;
 use crate::model::POSTGRES;
-use crate::runtime::process::{ProcessErrorContext, Programs, blocking, directories, failed};
+use crate::runtime::process::{ProcessErrorContext, Programs, directories, run_blocking, runtime_error};
 use crate::runtime::versions::{self, VersionRequirement};
 use crate::runtime::{Result, install};
 
@@ -49,8 +49,8 @@ impl PackageClient {
     /// The first client that this machine has.
     pub fn find() -> Option<Self> {
         CLIENTS.into_iter().find_map(|(name, kind)| {
-            let program = install::on_path(name)?;
-            (kind != PackageClientKind::Apt || install::on_path("dpkg-deb").is_some()).then_some(Self {
+            let program = install::find_in_path(name)?;
+            (kind != PackageClientKind::Apt || install::find_in_path("dpkg-deb").is_some()).then_some(Self {
                 name,
                 program,
                 kind,
@@ -59,12 +59,12 @@ impl PackageClient {
     }
 
     /// Whether it installs for the whole machine, which the user must have allowed.
-    pub fn changes_system(&self) -> bool {
+    pub fn installs_system_wide(&self) -> bool {
         self.kind == PackageClientKind::Brew
     }
 
     /// Size of the download in megabytes.
-    pub fn megabytes(&self) -> u32 {
+    pub fn download_size_mb(&self) -> u32 {
         match self.kind {
             PackageClientKind::Conda | PackageClientKind::Pixi => 40,
             PackageClientKind::Apt => 30,
@@ -73,17 +73,22 @@ impl PackageClient {
     }
 
     /// Fetches PostgreSQL into this directory, and returns the subdirectory with the programs. `lock` is the client's standard input.
-    pub(super) async fn fetch(&self, lock: &File, dir: &Path, wanted: VersionRequirement) -> Result<PathBuf> {
+    pub(super) async fn download_postgres(
+        &self,
+        lock: &File,
+        dir: &Path,
+        wanted: VersionRequirement,
+    ) -> Result<PathBuf> {
         match self.kind {
-            PackageClientKind::Conda => conda(self, lock, dir, wanted).await,
-            PackageClientKind::Pixi => pixi(self, lock, dir, wanted).await,
-            PackageClientKind::Apt => apt(self, lock, dir, wanted).await,
-            PackageClientKind::Brew => Err(failed(OPERATION, "Homebrew can't install into replab's directory")),
+            PackageClientKind::Conda => fetch_with_conda(self, lock, dir, wanted).await,
+            PackageClientKind::Pixi => fetch_with_pixi(self, lock, dir, wanted).await,
+            PackageClientKind::Apt => fetch_with_apt(self, lock, dir, wanted).await,
+            PackageClientKind::Brew => Err(runtime_error(OPERATION, "Homebrew can't install into replab's directory")),
         }
     }
 
-    pub(super) async fn install(&self, wanted: VersionRequirement) -> Result<Programs> {
-        let package = format!("postgresql@{}", major(wanted));
+    pub(super) async fn install_with_homebrew(&self, wanted: VersionRequirement) -> Result<Programs> {
+        let package = format!("postgresql@{}", major_version_to_request(wanted));
         let nothing = File::open("/dev/null").failed(OPERATION)?;
         let brew = |words: &[&str]| {
             let mut command = self.command();
@@ -104,7 +109,7 @@ impl PackageClient {
 }
 
 /// The version to request from clients that have several.
-fn major(wanted: VersionRequirement) -> u32 {
+fn major_version_to_request(wanted: VersionRequirement) -> u32 {
     wanted.exact.unwrap_or_else(|| POSTGRES.max(wanted.minimum.unwrap_or(POSTGRES)))
 }
 
@@ -115,7 +120,7 @@ async fn run(mut command: Command, client: &PackageClient, lock: &File) -> Resul
     let child = tokio::process::Command::from(command).kill_on_drop(true).spawn().failed(OPERATION)?;
     let mut group = ProcessGroupGuard(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
     let Ok(output) = timeout(TIMEOUT, child.wait_with_output()).await else {
-        return Err(failed(OPERATION, format!("{} did not finish within 10 minutes", client.name)));
+        return Err(runtime_error(OPERATION, format!("{} did not finish within 10 minutes", client.name)));
     };
     group.0 = None;
     let output = output.failed(OPERATION)?;
@@ -124,8 +129,10 @@ async fn run(mut command: Command, client: &PackageClient, lock: &File) -> Resul
     if output.status.success() {
         return Ok(out);
     }
-    let why = reason(&err).or_else(|| reason(&out)).unwrap_or("it gave no reason".to_owned());
-    Err(failed(OPERATION, format!("{} failed: {why}", client.name)))
+    let why = failure_reason_from_output(&err)
+        .or_else(|| failure_reason_from_output(&out))
+        .unwrap_or("it gave no reason".to_owned());
+    Err(runtime_error(OPERATION, format!("{} failed: {why}", client.name)))
 }
 
 /// The client's process group, killed when this is dropped.
@@ -140,7 +147,7 @@ impl Drop for ProcessGroupGuard {
 }
 
 /// The reason for a client's failure: the first line marked as an error, with the next line if it ends with a colon; else the last line.
-fn reason(text: &str) -> Option<String> {
+fn failure_reason_from_output(text: &str) -> Option<String> {
     let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     let is_error = |line: &&str| {
         let first = line.split(' ').next().unwrap_or_default();
@@ -152,7 +159,12 @@ fn reason(text: &str) -> Option<String> {
 }
 
 /// An environment with PostgreSQL alone. The client writes the directory's path into the programs, so they can't be moved later.
-async fn conda(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionRequirement) -> Result<PathBuf> {
+async fn fetch_with_conda(
+    client: &PackageClient,
+    lock: &File,
+    dir: &Path,
+    wanted: VersionRequirement,
+) -> Result<PathBuf> {
     let (packages, prefix) = (dir.join("packages"), dir.join("pg"));
     // `create` would register the environment in ~/.conda/environments.txt, and micromamba has no setting against that. So this
     // makes an empty environment, and the client installs into it.
@@ -160,7 +172,12 @@ async fn conda(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionR
     fs::write(prefix.join("conda-meta/history"), "").failed(OPERATION)?;
     let mut command = client.command();
     command.args(["install", "--yes", "--prefix"]).arg(&prefix);
-    command.args(["--override-channels", "--channel", "conda-forge", &format!("postgresql={}", major(wanted))]);
+    command.args([
+        "--override-channels",
+        "--channel",
+        "conda-forge",
+        &format!("postgresql={}", major_version_to_request(wanted)),
+    ]);
     // MAMBA_ROOT_PREFIX is left alone: the user's mirrors and certificates may be configured there.
     command.env("CONDA_PKGS_DIRS", &packages).env("CONDA_REGISTER_ENVS", "false");
     run(command, client, lock).await?;
@@ -169,7 +186,12 @@ async fn conda(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionR
 }
 
 /// Environments of pixi belong to a project.
-async fn pixi(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionRequirement) -> Result<PathBuf> {
+async fn fetch_with_pixi(
+    client: &PackageClient,
+    lock: &File,
+    dir: &Path,
+    wanted: VersionRequirement,
+) -> Result<PathBuf> {
     let (packages, project) = (dir.join("packages"), dir.join("pg"));
     let pixi = |words: &[&str]| {
         let mut command = client.command();
@@ -184,7 +206,7 @@ async fn pixi(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionRe
     directories::create_dirs(&project.join(".pixi"), 0o755).failed(OPERATION)?;
     fs::write(project.join(".pixi/config.toml"), "detached-environments = false\n").failed(OPERATION)?;
     let mut add = pixi(&["add", "--manifest-path"]);
-    add.arg(project.join("pixi.toml")).arg(format!("postgresql={}", major(wanted)));
+    add.arg(project.join("pixi.toml")).arg(format!("postgresql={}", major_version_to_request(wanted)));
     run(add, client, lock).await?;
     remove_cache(packages).await?;
     Ok("pg/.pixi/envs/default/bin".into())
@@ -192,13 +214,18 @@ async fn pixi(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionRe
 
 async fn remove_cache(dir: PathBuf) -> Result<()> {
     if dir.exists() {
-        blocking(OPERATION, move || directories::remove_tree(&dir)).await?.failed(OPERATION)?;
+        run_blocking(OPERATION, move || directories::remove_tree(&dir)).await?.failed(OPERATION)?;
     }
     Ok(())
 }
 
 /// Unpacks the packages of this system's own release. apt gets its own state and cache directories, so nothing of the system changes.
-async fn apt(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionRequirement) -> Result<PathBuf> {
+async fn fetch_with_apt(
+    client: &PackageClient,
+    lock: &File,
+    dir: &Path,
+    wanted: VersionRequirement,
+) -> Result<PathBuf> {
     let work = dir.join("apt");
     let (archives, root) = (work.join("archives"), dir.join("pg"));
     for part in ["state/lists/partial", "cache/archives/partial", "archives"] {
@@ -218,21 +245,25 @@ async fn apt(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionReq
     let updated = run(apt(&["update"]), client, lock).await;
     let package = wanted.exact.map_or_else(|| "postgresql".to_owned(), |major| format!("postgresql-{major}"));
     let plan = run(apt(&["--simulate", "--no-install-recommends", "install", &package]), client, lock).await;
-    let Some(major) = plan.as_deref().ok().and_then(major_in) else {
+    let Some(major) = plan.as_deref().ok().and_then(planned_postgres_major) else {
         updated.and(plan)?;
-        return Err(failed(OPERATION, "apt-get offers none that isn't installed already").with_hint(NEWER_VERSION_HINT));
+        return Err(
+            runtime_error(OPERATION, "apt-get offers none that isn't installed already").with_hint(NEWER_VERSION_HINT)
+        );
     };
-    versions::validate(major)
-        .map_err(|why| failed(OPERATION, format!("this release's {why}")).with_hint(NEWER_VERSION_HINT))?;
+    versions::check_major_with_warning(major)
+        .map_err(|why| runtime_error(OPERATION, format!("this release's {why}")).with_hint(NEWER_VERSION_HINT))?;
     if !wanted.accepts(major) {
         let newer = || format!("{} or newer", wanted.minimum.unwrap_or(major));
         let needed = wanted.exact.map_or_else(newer, |exact| exact.to_string());
         let why = format!("this release has PostgreSQL {major}, and {needed} is needed");
-        return Err(failed(OPERATION, why).with_hint(NEWER_VERSION_HINT));
+        return Err(runtime_error(OPERATION, why).with_hint(NEWER_VERSION_HINT));
     }
     // As if nothing were installed: the sources may no longer have an installed package's version.
     let mut download = apt(&["-o", "Dir::State::status=/dev/null", "download"]);
-    download.args([format!("postgresql-{major}"), format!("postgresql-client-{major}")]).args(libraries(&plan?));
+    download
+        .args([format!("postgresql-{major}"), format!("postgresql-client-{major}")])
+        .args(missing_library_packages(&plan?));
     run(download, client, lock).await?;
     for package in fs::read_dir(&archives).failed(OPERATION)?.flatten() {
         let mut unpack = Command::new("dpkg-deb");
@@ -244,19 +275,19 @@ async fn apt(client: &PackageClient, lock: &File, dir: &Path, wanted: VersionReq
 }
 
 /// The packages in a simulated installation: `Inst libpq5 (15.18 Debian:12 [amd64])`.
-fn planned_packages(plan: &str) -> impl Iterator<Item = &str> {
-    plan.lines().filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next())
+fn planned_packages(apt_simulation: &str) -> impl Iterator<Item = &str> {
+    apt_simulation.lines().filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next())
 }
 
-fn major_in(plan: &str) -> Option<u32> {
-    planned_packages(plan).find_map(|name| name.strip_prefix("postgresql-")?.parse().ok())
+fn planned_postgres_major(apt_simulation: &str) -> Option<u32> {
+    planned_packages(apt_simulation).find_map(|name| name.strip_prefix("postgresql-")?.parse().ok())
 }
 
 /// The libraries that this machine lacks. The lab doesn't use the JIT compiler, which is half of the size.
-fn libraries(plan: &str) -> Vec<&str> {
+fn missing_library_packages(apt_simulation: &str) -> Vec<&str> {
     let compiler = |name: &str| name.starts_with("libllvm") || name.starts_with("libz3");
     let library = |name: &str| name.starts_with("lib") && !name.ends_with("-perl") && !compiler(name);
-    planned_packages(plan).filter(|name| library(name)).collect()
+    planned_packages(apt_simulation).filter(|name| library(name)).collect()
 }
 
 #[cfg(test)]
@@ -269,8 +300,11 @@ mod tests {
             Inst libpq5 (15.18 Debian:12 [amd64])\nInst libllvm14 (1:14 Debian:12 [amd64])\nInst libz3-4 (4.8 Debian:12 [amd64])\n\
             Inst postgresql-client-15 (15.18 Debian:12 [amd64])\nInst ssl-cert (1 Debian:12 [all])\n\
             Inst postgresql-15 (15.18 Debian:12 [amd64])\nInst postgresql (15+248 Debian:12 [all])\nConf libpq5 (15.18 Debian:12 [amd64])\n";
-        assert_eq!(libraries(plan), ["libpq5"]);
-        assert_eq!((major_in(plan), major_in("Reading package lists...")), (Some(15), None));
+        assert_eq!(missing_library_packages(plan), ["libpq5"]);
+        assert_eq!(
+            (planned_postgres_major(plan), planned_postgres_major("Reading package lists...")),
+            (Some(15), None)
+        );
     }
 
     #[test]
@@ -288,9 +322,9 @@ mod tests {
             ),
             ("a\nb\n", "b"),
         ] {
-            assert_eq!(reason(text).as_deref(), Some(expected));
+            assert_eq!(failure_reason_from_output(text).as_deref(), Some(expected));
         }
-        assert_eq!(reason("\n"), None);
+        assert_eq!(failure_reason_from_output("\n"), None);
     }
 
     /// Fetches into `dir` with a mock client that runs this script. Returns the result, and the arguments of each call as a line.
@@ -302,7 +336,7 @@ mod tests {
         assert!(Command::new("sh").args(["-c", write, "sh"]).arg(script).arg(&program).status().unwrap().success());
         let client = PackageClient { name: "mock", program, kind };
         let lock = File::open("/dev/null").unwrap();
-        let result = client.fetch(&lock, dir, VersionRequirement::default()).await;
+        let result = client.download_postgres(&lock, dir, VersionRequirement::default()).await;
         (result, fs::read_to_string(dir.join("client.calls")).unwrap())
     }
 

@@ -2,9 +2,9 @@
 
 use crate::keys::{EJECT, SHARE};
 use crate::model::Model;
-use crate::model::basics::aliases::standard_name;
+use crate::model::basics::aliases::resolve_alias;
 use crate::model::basics::terms::CommitLevel;
-use crate::model::commands::{Command, CommandSpec, spellings};
+use crate::model::commands::{Command, CommandSpec, all_command_specs};
 
 /// Words of the prompt that are no commands: the word, its help, and what Enter does.
 const OTHERS: [(&str, &str, &str); 2] = [
@@ -35,7 +35,7 @@ pub(super) struct Completion {
     pub help: String,
 }
 
-fn offer(text: impl Into<String>, help: impl Into<String>) -> Completion {
+fn new_completion(text: impl Into<String>, help: impl Into<String>) -> Completion {
     Completion { text: text.into(), help: help.into() }
 }
 
@@ -45,48 +45,51 @@ pub(super) fn completions(model: Model, typed: &str) -> Vec<Completion> {
     let wanted = model.shared.script.as_ref().and_then(|script| script.expected_command()).map(ToString::to_string);
     let wanted = wanted.filter(|command| command.starts_with(typed) && command != typed);
     wanted
-        .map(|text| offer(text, "what the lesson asks for"))
+        .map(|text| new_completion(text, "what the lesson asks for"))
         .into_iter()
         .chain(general_completions(model, typed))
         .collect()
 }
 
 fn general_completions(model: Model, typed: &str) -> Vec<Completion> {
-    let Some((verb, args)) = typed.split_once(' ') else { return verbs(typed) };
+    let Some((verb, args)) = typed.split_once(' ') else { return verb_completions(typed) };
     if let Some((.., help)) = OTHERS.iter().find(|(word, ..)| *word == verb) {
-        return vec![offer(typed, *help)];
+        return vec![new_completion(typed, *help)];
     }
-    let Some(spelling) = spellings().find(|s| s.verb == standard_name(verb)) else { return Vec::new() };
+    let Some(spelling) = all_command_specs().find(|s| s.verb == resolve_alias(verb)) else { return Vec::new() };
     let (before, word) = args.rsplit_once(' ').unwrap_or(("", args));
     let head = if before.is_empty() { format!("{verb} ") } else { format!("{verb} {before} ") };
-    let completed = |(word, help)| offer(format!("{head}{word}"), help);
+    let completed = |(word, help)| new_completion(format!("{head}{word}"), help);
     let found = match verb {
-        "sync" => rules(model, args),
-        _ => words(model, spelling, before.split_whitespace().count(), word).into_iter().map(completed).collect(),
+        "sync" => sync_rule_completions(model, args),
+        _ => argument_completions(model, spelling, before.split_whitespace().count(), word)
+            .into_iter()
+            .map(completed)
+            .collect(),
     };
     if found.is_empty() && typed.parse::<Command>().is_err() {
-        return vec![offer(typed, format!("{verb} {}", spelling.usage))];
+        return vec![new_completion(typed, format!("{verb} {}", spelling.usage))];
     }
     found
 }
 
-fn verbs(typed: &str) -> Vec<Completion> {
+fn verb_completions(typed: &str) -> Vec<Completion> {
     let verb = |s: &CommandSpec| match s.usage {
-        "" => offer(s.verb, s.help),
-        usage => offer(format!("{} ", s.verb), format!("{usage}: {}", s.help)),
+        "" => new_completion(s.verb, s.help),
+        usage => new_completion(format!("{} ", s.verb), format!("{usage}: {}", s.help)),
     };
-    let mut found: Vec<Completion> = spellings().filter(|s| s.verb.starts_with(typed)).map(verb).collect();
+    let mut found: Vec<Completion> = all_command_specs().filter(|s| s.verb.starts_with(typed)).map(verb).collect();
     let others = OTHERS.iter().filter(|(word, ..)| word.starts_with(typed));
-    found.extend(others.map(|(word, help, _)| offer(format!("{word} "), *help)));
+    found.extend(others.map(|(word, help, _)| new_completion(format!("{word} "), *help)));
     if !typed.is_empty() {
         let inside =
             |s: &&CommandSpec| !s.verb.starts_with(typed) && (s.verb.contains(typed) || s.help.contains(typed));
-        found.extend(spellings().filter(inside).map(verb));
+        found.extend(all_command_specs().filter(inside).map(verb));
     }
     found
 }
 
-fn rules(model: Model, typed: &str) -> Vec<Completion> {
+fn sync_rule_completions(model: Model, typed: &str) -> Vec<Completion> {
     let follows = model.nodes.iter().filter(|n| n.upstream.is_some() && n.upstream == model.primary);
     let names: Vec<&str> = follows.map(|n| n.name.as_str()).collect();
     let list = names.join(", ");
@@ -95,12 +98,17 @@ fn rules(model: Model, typed: &str) -> Vec<Completion> {
         rules.extend((1..=names.len()).map(|k| (format!("{kind} {k} ({list})"), help)));
     }
     let fits = rules.into_iter().filter(|(rule, _)| rule.starts_with(&typed.to_lowercase()));
-    fits.map(|(rule, help)| offer(format!("sync {rule}"), help)).collect()
+    fits.map(|(rule, help)| new_completion(format!("sync {rule}"), help)).collect()
 }
 
 /// Words that fit the `at`-th argument.
-fn words<'a>(model: Model<'a>, spelling: &CommandSpec, at: usize, typed: &str) -> Vec<(&'a str, &'static str)> {
-    let fixed: &[&'static str] = match (spelling.verb, at) {
+fn argument_completions<'a>(
+    model: Model<'a>,
+    spec: &CommandSpec,
+    arg_index: usize,
+    typed: &str,
+) -> Vec<(&'a str, &'static str)> {
+    let fixed: &[&'static str] = match (spec.verb, arg_index) {
         ("commit", 0) => CommitLevel::WORDS,
         ("rate", 0) => &["10", "100", "1000", "max"],
         ("clients", 0) => &["1", "4", "8", "16", "64"],
@@ -121,10 +129,10 @@ fn words<'a>(model: Model<'a>, spelling: &CommandSpec, at: usize, typed: &str) -
         _ => &[],
     };
     let mut found: Vec<(&str, &str)> = fixed.iter().map(|word| (*word, "")).collect();
-    if spelling.verb == "set" && at == 0 {
+    if spec.verb == "set" && arg_index == 0 {
         found.extend(SETTINGS);
     }
-    let (node, clients) = names_node_or_clients(spelling.usage, at);
+    let (node, clients) = accepts_node_and_clients(spec.usage, arg_index);
     if node {
         let role = |name| if Some(name) == model.primary.as_ref() { "primary" } else { "standby" };
         found.extend(model.group.nodes.iter().map(|node| (node.name.as_str(), role(&node.name))));
@@ -137,11 +145,11 @@ fn words<'a>(model: Model<'a>, spelling: &CommandSpec, at: usize, typed: &str) -
 }
 
 /// Whether the argument at this position may name a node, by the command's usage; and whether it may be the clients, as the end of a link.
-fn names_node_or_clients(usage: &str, at: usize) -> (bool, bool) {
+fn accepts_node_and_clients(usage: &str, arg_index: usize) -> (bool, bool) {
     if usage.contains("A -> B") {
-        return (at < 4, at < 4);
+        return (arg_index < 4, arg_index < 4);
     }
-    let words = || usage.split(" | ").filter_map(|form| form.split_whitespace().nth(at));
+    let words = || usage.split(" | ").filter_map(|form| form.split_whitespace().nth(arg_index));
     let is = |names: &[&str]| words().any(|word| names.contains(&word.trim_matches(['[', ']'])));
     (is(&["NODE", "STANDBY", "A"]), is(&["A"]))
 }
