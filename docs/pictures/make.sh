@@ -9,5 +9,5 @@ cd "$(dirname "$0")"
 
 # The failover of lesson 07, for the README.
 set --
-for moment in 10 17 25 30 41 56 66 74; do set -- "$@" --svg "${moment}s"; done
+for moment in 10 17 25 29 41 65 75 84; do set -- "$@" --svg "${moment}s"; done
 "$replab" export 07 --quiet --size 100x30 "$@" --moving -o failover.svg
