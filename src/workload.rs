@@ -54,7 +54,7 @@ pub struct WriterConfig {
     pub rate: Option<f64>,
     /// `synchronous_commit` of their sessions.
     pub level: CommitLevel,
-    /// Finish what is in flight, then write only what [`Writers::burst`] asks for.
+    /// Finish what is in flight, then write only what [`Writers::request_write_burst`] asks for.
     pub paused: bool,
     /// Finish what is in flight, then write nothing at all, not even on command.
     pub held: bool,

@@ -180,7 +180,7 @@ impl Wire {
         Ok(())
     }
 
-    /// Waits for the answer to one write; after an error [`Classifier::closed`] gives the outcome. If this is dropped early, drop the connection.
+    /// Waits for the answer to one write; after an error [`Classifier::outcome_after_disconnect`] gives the outcome. If this is dropped early, drop the connection.
     pub async fn read_outcome(&mut self, classifier: &mut Classifier) -> Result<WriteOutcome, WireError> {
         loop {
             while let Some(frame) = self.inbox.take_frame()? {

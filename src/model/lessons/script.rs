@@ -155,7 +155,7 @@ pub struct Script {
     /// Since when autoplay is on; None if each text waits for the user.
     #[serde(rename = "auto")]
     pub autoplay_since: Option<Stamp>,
-    /// Steps faster (or slower, below 0) than the usual pace: see [`Script::pace`].
+    /// Steps faster (or slower, below 0) than the usual pace: see [`Script::reading_speed_factor`].
     #[serde(default)]
     pub speed: i8,
     /// When its first step began.

@@ -45,7 +45,7 @@ impl Control {
     }
 
     /// Sets up a new cluster in one round trip, on the connection that logged in with the template's key: the roles' passwords (`statements`, from
-    /// [`Passwords::statements`]), the marker row with the lab's name, and `slots`.
+    /// [`Passwords::set_passwords_sql`]), the marker row with the lab's name, and `slots`.
     pub async fn initialize_cluster(
         &self,
         statements: &str,
