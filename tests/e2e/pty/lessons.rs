@@ -33,7 +33,7 @@ fn stop(screen: &str) -> Option<Stop> {
 
 /// Follows the screen's instruction until it changes.
 fn follow_instruction(terminal: &mut Terminal, how: &str) {
-    let marks = |s: &str| s.char_indices().filter(|(_, c)| "▸╔".contains(*c)).map(|(at, _)| at).collect::<Vec<_>>();
+    let marks = |s: &str| s.char_indices().filter(|(_, c)| "▸╔┏".contains(*c)).map(|(at, _)| at).collect::<Vec<_>>();
     let key = how.split_once("press ").and_then(|(_, rest)| rest.chars().next());
     let typed = how.split_once("type :").map(|(_, command)| command);
     let before = (stop(&terminal.text()), marks(&terminal.text()));
