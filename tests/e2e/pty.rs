@@ -107,7 +107,7 @@ fn exercise_sandbox(backend: Backend, size: (u16, u16)) {
     // On a busy machine commits wait for s1 before it is frozen, too.
     terminal.until_text("s1 is frozen");
     terminal.until("commits that wait for s1", |s| {
-        (number_after(s, "Commits waiting")? > 0 && s.contains("waits for s1")).then_some(())
+        (number_after(s, "Commits waiting")? > 0 && s.contains("needs s1")).then_some(())
     });
     terminal.command("thaw s1");
     terminal.until("no commit that waits", |s| {

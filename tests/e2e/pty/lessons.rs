@@ -209,7 +209,7 @@ fn question_step_back_and_chapter_jump() {
     terminal.keys("C");
     terminal.until_text("Steps of \"Quiz\"");
     terminal.until("what comes, and no answer", |s| {
-        (s.contains("ask    Which of them?") && s.contains("answer to step 2") && !s.contains("Because so"))
+        (s.contains("ask     Which of them?") && s.contains("answer  to step 2") && !s.contains("Because so"))
             .then_some(())
     });
     terminal.keys("\x1b");
