@@ -25,7 +25,7 @@ use headless::RunMode;
 use lab_spec::{LabSpec, Purpose};
 use recorder::Recorder;
 use session::LabSession;
-use setup::{RuntimeInfo, RuntimeTask};
+use setup::RuntimeInfo;
 use share::Classroom;
 use signals::ShutdownSignal;
 use terminal::tty;
@@ -281,7 +281,7 @@ async fn open_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mode: &RunM
         let found = setup::find_runtime(common, spec.needs, &probes);
         let (runtime, info) = signals::run_until_shutdown_join_probes(found, &mut ended, &probes).await?;
         // Boxed: the futures of a lab are nested too deeply for the compiler.
-        Box::pin(runtime.run_task(Launch { common, mode, spec, info, ended })).await
+        Box::pin(Launch { common, mode, spec, info, ended }.run_on(runtime)).await
     };
     // A signal, a lost terminal or a closed pipe ends the lab with its own exit code, and is no error.
     shown.await.or_else(|why| why.downcast().map(|EarlyExit(code)| (code, NextScreen::Nothing)))
@@ -296,10 +296,8 @@ struct Launch<'a> {
     ended: ShutdownSignal,
 }
 
-impl RuntimeTask for Launch<'_> {
-    type Output = Result<LabOutcome>;
-
-    async fn run_on<R: Runtime>(self, runtime: R) -> Result<LabOutcome> {
+impl Launch<'_> {
+    async fn run_on(self, runtime: impl Runtime) -> Result<LabOutcome> {
         let Self { common, mode, spec, info, mut ended } = self;
         let major = versions::major_of(&runtime.postgres_version()).unwrap_or(POSTGRES);
         let opening = spec.to_lab_config(common, &info, major, !mode.headless);

@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 
 use crate::model::lock_ignoring_poison;
 
+mod any;
 pub mod docker;
 mod events;
 mod hash;
@@ -26,6 +27,7 @@ pub mod process;
 mod provision;
 pub mod versions;
 
+pub use any::AnyRuntime;
 pub use nodes::{Nodes, RuntimeEvent};
 pub use power::Power;
 pub use provision::{DataOrigin, JobOutput, NodeFile, NodeJob, NodePath, Provision, TemplateSpec};

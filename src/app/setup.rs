@@ -16,36 +16,12 @@ use crate::runtime::docker::{self, DockerRuntime, Engine, Image, ImageChoice, Re
 use crate::runtime::process::fetch::{self, PackageClient};
 use crate::runtime::process::{ProcessRuntime, Programs, how_to_install};
 use crate::runtime::versions::VersionRequirement;
-use crate::runtime::{Dirs, ProgressSender, Provision, Runtime, RuntimeError, install, owner};
+use crate::runtime::{AnyRuntime, Dirs, ProgressSender, Provision, RuntimeError, install, owner};
 
 pub(super) mod capacity;
 mod requirements;
 
 pub use requirements::{Requirements, RuntimeNeeds, validate_settings};
-
-/// The runtime of either engine.
-#[derive(Debug)]
-pub enum AnyRuntime {
-    Docker(Box<DockerRuntime>),
-    Process(Box<ProcessRuntime>),
-}
-
-impl AnyRuntime {
-    /// Runs a task on the concrete runtime.
-    pub async fn run_task<T: RuntimeTask>(self, task: T) -> T::Output {
-        match self {
-            Self::Docker(runtime) => task.run_on(*runtime).await,
-            Self::Process(runtime) => task.run_on(*runtime).await,
-        }
-    }
-}
-
-/// Work that runs on any kind of runtime.
-pub trait RuntimeTask {
-    type Output;
-
-    async fn run_on<R: Runtime>(self, runtime: R) -> Self::Output;
-}
 
 /// What a lab needs to know of its runtime.
 #[derive(Debug)]

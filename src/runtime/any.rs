@@ -1,0 +1,99 @@
+//! The runtime of either engine. The program uses only this type, so code that is generic over [`super::Runtime`] is compiled once.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::sync::mpsc;
+
+use super::docker::DockerRuntime;
+use super::process::ProcessRuntime;
+use super::{
+    DataOrigin, JobOutput, NodeFile, NodeJob, NodePath, Nodes, Power, ProgressSender, Provision, Result, RuntimeEvent,
+    TemplateSpec,
+};
+use crate::model::NodeName;
+use crate::relay::{DialTarget, RelaySite};
+
+/// The runtime of either engine. Every method is forwarded, including those that have a default.
+#[derive(Debug)]
+pub enum AnyRuntime {
+    Docker(Box<DockerRuntime>),
+    Process(Box<ProcessRuntime>),
+}
+
+/// Implements the listed methods by calling those of the variant. Futures are boxed, so that callers don't contain those of both engines.
+macro_rules! forward {
+    ($(fn $name:ident($($arg:ident: $type:ty),*) -> $result:ty;)*) => {$(
+        fn $name(&self, $($arg: $type),*) -> $result {
+            match self {
+                Self::Docker(runtime) => runtime.$name($($arg),*),
+                Self::Process(runtime) => runtime.$name($($arg),*),
+            }
+        }
+    )*};
+    ($(async fn $name:ident($($arg:ident: $type:ty),*) -> $result:ty;)*) => {$(
+        async fn $name(&self, $($arg: $type),*) -> $result {
+            let future: BoxFuture<'_, $result> = match self {
+                Self::Docker(runtime) => Box::pin(runtime.$name($($arg),*)),
+                Self::Process(runtime) => Box::pin(runtime.$name($($arg),*)),
+            };
+            future.await
+        }
+    )*};
+}
+
+#[deny(clippy::missing_trait_methods)]
+impl Nodes for AnyRuntime {
+    forward! {
+        fn postgres_version() -> String;
+        fn engine_cli_and_name_prefix() -> Option<(&'static str, String)>;
+        fn psql_command(node: &NodeName) -> Option<String>;
+        fn sidecar_reason() -> Option<String>;
+        fn firewall_allow_command() -> Option<&'static str>;
+        fn server_side_path(node: &NodeName, node_path: &NodePath) -> String;
+        fn take_event_receiver() -> Option<mpsc::Receiver<RuntimeEvent>>;
+    }
+    forward! {
+        async fn is_up(node: &NodeName) -> Result<bool>;
+        async fn control_address(node: &NodeName) -> Result<SocketAddr>;
+        async fn relay_dial_target(node: &NodeName) -> Result<DialTarget>;
+        async fn direct_address(node: &NodeName) -> Result<(String, u16)>;
+        async fn relay_site_and_host() -> Result<(RelaySite, String)>;
+        async fn move_relays_to_sidecar(why: &str) -> Result<()>;
+        async fn free_bytes() -> Option<u64>;
+    }
+}
+
+#[deny(clippy::missing_trait_methods)]
+impl Power for AnyRuntime {
+    forward! {
+        fn freeze_unsupported_reason() -> Option<String>;
+    }
+    forward! {
+        async fn start(node: &NodeName) -> Result<()>;
+        async fn stop(node: &NodeName, limit: Duration) -> Result<()>;
+        async fn kill(node: &NodeName) -> Result<()>;
+        async fn freeze(node: &NodeName) -> Result<()>;
+        async fn thaw(node: &NodeName) -> Result<()>;
+        async fn try_limit_cpu(node: &NodeName, millicores: Option<u32>) -> Result<bool>;
+    }
+}
+
+#[deny(clippy::missing_trait_methods)]
+impl Provision for AnyRuntime {
+    forward! {
+        fn keep_nodes_running_on_drop() -> ();
+    }
+    forward! {
+        async fn prepare_templates(templates: &[TemplateSpec], progress: &ProgressSender) -> Result<()>;
+        async fn create(node: &NodeName, origin: DataOrigin, files: &[NodeFile]) -> Result<()>;
+        async fn write_files(node: &NodeName, files: &[NodeFile]) -> Result<()>;
+        async fn read(node: &NodeName, node_path: &NodePath) -> Result<Option<String>>;
+        async fn run(node: &NodeName, job: &NodeJob) -> Result<JobOutput>;
+        async fn start_temporarily(node: &NodeName, files: &[NodeFile]) -> Result<()>;
+        async fn has_server_exited_with_error(node: &NodeName) -> Result<bool>;
+        async fn destroy(node: &NodeName) -> Result<()>;
+        async fn destroy_all() -> Result<()>;
+    }
+}
