@@ -30,6 +30,7 @@ mod markdown;
 mod metrics;
 mod node_badge;
 pub mod notes;
+mod outlook;
 mod pane;
 pub mod past;
 mod plain;
@@ -108,6 +109,7 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
         for pane in &screen.panes {
             draw_panel(buf, pane, lab, view);
         }
+        outlook::render(buf, &screen, model, view);
         highlight::draw_highlights(buf, &marked, &view.theme);
         if model.shared.engine_down.is_some() {
             plain::grey_out(buf, screen.body, view.theme.dim.fg.unwrap_or(Color::Reset));

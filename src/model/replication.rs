@@ -1,8 +1,10 @@
 //! How standbys replicate from their primary, and the commits that wait for them.
 
+mod lag;
 mod rule_description;
 pub mod status;
 pub mod sync_candidates;
 pub mod sync_rule;
+pub mod takeover;
 pub mod waiting_commits;
 pub mod wal_senders;

@@ -1,5 +1,6 @@
 //! What clients write and read, and what became of it.
 
+pub mod acked_wal;
 pub(crate) mod client_limit;
 pub mod client_log;
 pub mod comparison;

@@ -12,15 +12,16 @@ use crate::ui::windows::{
 use actions::{
     add_standby, cancel_waiting_commit, close_zoom_or_reset_focus, copy_sql_or_journal_entry, cycle_sync_standby_rule,
     heal_all, leave_or_resume_lesson, move_cursor, move_focus, next_lesson, next_step, open_details_or_toggle_zoom,
-    open_history, reread_previous_text, running_lesson, scroll_by_page, select_next_group, selected_node_name,
+    open_history, promote, reread_previous_text, running_lesson, scroll_by_page, select_next_group, selected_node_name,
     show_next_hint, stop_or_start, tell_class_learner_is_stuck, toggle_autoplay, toggle_freeze, toggle_mouse_capture,
-    toggle_replay_pause, toggle_upstream_link_cut,
+    toggle_replay_pause, toggle_upstream_link_cut, toggle_zoom,
 };
 use binding::{KeyBinding, KeyCategory, KeyHandler};
 
 pub(super) mod actions;
 pub mod binding;
 pub(super) mod instructions;
+pub(super) mod next_steps;
 
 use Key::Char as C;
 use KeyCategory::{Lab, Lesson, Navigation, Node, Rule, Writes};
@@ -39,21 +40,17 @@ pub const TABLE: &[KeyBinding] = &[
     Node.new_binding(&[C('x')], "cut", Action(toggle_upstream_link_cut))
         .hint(4)
         .help("cut the link to its upstream (silent, both directions), or heal it"),
-    Node.new_binding(
-        &[C('p')],
-        "promote",
-        Action(|m, v| Ok(HandoverCommand::Promote(selected_node_name(m, v)?).into())),
-    )
-    .hint(5)
-    .help("make this standby a primary; the rule doesn't move with it"),
+    Node.new_binding(&[C('p')], "promote", Action(promote))
+        .hint(5)
+        .help("make this standby a primary; the rule doesn't move with it"),
     Node.new_binding(&[C('o')], "stop", Action(stop_or_start))
         .hint(11)
         .help("off and on: shut it down cleanly, or start it"),
     Node.new_binding(&[C('z')], "replay", Action(toggle_replay_pause))
-        .help("pause replay on this standby (it keeps receiving), or resume it"),
+        .help("create lag: pause replay on this standby (it keeps receiving), or resume it"),
     Node.new_binding(&[C('n')], "link", Open(|m, v| Ok(Box::new(LinkWindow::new(selected_node_name(m, v)?)))))
         .offers(&["cut", "refuse", "slow", "throttle", "expire", "isolate", "heal"])
-        .help("its links: cut one way, refuse, slow, throttle, isolate, heal; their traffic"),
+        .help("its links: cut one way, refuse, slow or throttle (creates lag), isolate, heal; their traffic"),
     Node.new_binding(
         &[C('j')],
         "rejoin",
@@ -179,7 +176,7 @@ pub const TABLE: &[KeyBinding] = &[
         .new_binding(&[Key::BackTab], "prev panel", Navigate(|m, v| move_focus(m, v, -1)))
         .help("focus the previous panel"),
     Navigation
-        .new_binding(&[C('+'), C('='), C('-')], "zoom", Navigate(|_, v| v.zoom = !v.zoom))
+        .new_binding(&[C('+'), C('='), C('-')], "zoom", Navigate(toggle_zoom))
         .hint(16)
         .help("maximise the focused panel, or restore it"),
     Navigation
@@ -205,7 +202,9 @@ pub const TABLE: &[KeyBinding] = &[
         .help("release the mouse to select text, or capture it again"),
     Lab.new_binding(&[C(':')], "command", Open(|_, _| Ok(Box::new(CommandWindow::default()))))
         .hint(9)
-        .help("type a command"),
+        .help("type a command; ↑ recalls earlier ones"),
+    Lab.new_binding(&[C('O')], "failover", Action(|_, _| Ok(HandoverCommand::Failover { allow_loss: false }.into())))
+        .help("fail over: promote the most advanced standby, and repoint the others to it"),
     Lab.new_binding(&[C('B')], "heal all", Action(heal_all))
         .hint(8)
         .help("heal everything: thaw, start, restore links, resume replay"),
@@ -227,7 +226,7 @@ pub const TABLE: &[KeyBinding] = &[
     Lab.new_binding(&[C('u')], "stuck", Send(tell_class_learner_is_stuck))
         .help("after --join: tell the teacher that you are stuck, or no longer are"),
     Lab.new_binding(&[C('?')], "help", Open(|_, _| Ok(Box::new(HelpWindow::new(TABLE)))))
-        .help("all keys, with the reason why one is unavailable now; Tab: the glossary"),
+        .help("all keys and commands, with the reason why a key is unavailable now; Tab: the glossary"),
     Lab.new_binding(&[Key::Ctrl('l')], "redraw", Send(|_, _| Ok(Some(Intent::Redraw)))).help("redraw the screen"),
     Lab.new_binding(&[Key::Ctrl('z')], "suspend", Send(|_, _| Ok(Some(Intent::Suspend))))
         .help("suspend replab (`fg` resumes); links and the writer are frozen meanwhile"),
@@ -235,6 +234,11 @@ pub const TABLE: &[KeyBinding] = &[
         .hint(18)
         .help("quit, or go back to the start screen; asks what should happen to the servers"),
 ];
+
+/// The row of a key.
+pub(super) fn binding_for(key: Key) -> Option<&'static KeyBinding> {
+    TABLE.iter().find(|row| row.keys.contains(&key))
+}
 
 /// The table for docs/keys.md.
 pub fn markdown_table() -> String {

@@ -72,7 +72,11 @@ pub(super) fn draw_latency(buf: &mut Buffer, inner: Rect, model: Model, view: &V
     let waited = columns.iter().any(|c| c.alarm > 0.0);
     widgets::line(buf, inner, latency_headline(model, inner.width, waited, theme));
     let mark = |power| ((f64::from(power) - DECADES.0) / (most - DECADES.0), decade_label(power));
-    let marks: Vec<(f64, String)> = (DECADES.0 as i32..=most as i32).rev().map(mark).collect();
+    // Where not every power of ten has a line, the labels still are the same factor apart.
+    let decades = (most - DECADES.0) as usize;
+    let step = (1..decades).find(|step| decades.is_multiple_of(*step) && decades / step < usize::from(plot.height));
+    let powers = (DECADES.0 as i32..=most as i32).rev().step_by(step.unwrap_or(decades));
+    let marks: Vec<(f64, String)> = powers.map(mark).collect();
     draw_axes(buf, inner, plot, &marks, theme);
     draw_bars(buf, plot, &columns, theme);
 }

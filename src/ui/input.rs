@@ -4,7 +4,8 @@ use crate::keys::{Intent, Key, KeyInput, QuitMode};
 use crate::model::lab::journal::Tone;
 use crate::model::{Lab, Model};
 use crate::ui::bindings::binding::{KeyBinding, KeyHandler};
-use crate::ui::bindings::{TABLE, actions};
+use crate::ui::bindings::next_steps::next_steps;
+use crate::ui::bindings::{actions, binding_for};
 use crate::ui::pane::Pane;
 use crate::ui::view::{Panel, View, WindowOutcome};
 use crate::ui::windows::confirm::{ConfirmWindow, Confirmation};
@@ -95,7 +96,7 @@ impl View {
             return Some(Intent::Play(play));
         }
         if let Some(row) = binding_for(key) {
-            return self.run_binding(lab, row);
+            return self.run_on_step_node_or_selection(lab, row);
         }
         self.show_toast(Tone::Plain, "that key does nothing here; ? lists the keys");
         None
@@ -110,8 +111,26 @@ impl View {
         None
     }
 
+    /// A key that can do nothing with the selected node acts on the node that the key line names with it.
+    fn run_on_step_node_or_selection(&mut self, lab: &Lab, binding: &KeyBinding) -> Option<Intent> {
+        let model = lab.group_at(self.group);
+        let offered = next_steps(model).into_iter().find(|step| binding.keys.contains(&step.key)).and_then(|s| s.node);
+        let Some(node) = offered.filter(|_| binding.unavailable_reason(model, self).is_some()) else {
+            return self.run_binding(lab, binding);
+        };
+        let selected = self.node.replace(node.clone());
+        let intent = self.run_binding(lab, binding);
+        self.node = selected;
+        intent
+    }
+
     fn run_binding(&mut self, lab: &Lab, binding: &KeyBinding) -> Option<Intent> {
         let model = lab.group_at(self.group);
+        // The lesson never continues unseen.
+        if binding.continues_lesson() && self.hides_lesson(model) {
+            self.close_zoom();
+            return None;
+        }
         // The continue key turns the page first, where the text is longer than its panel.
         if let Some(line) = layout::next_lesson_page_start(model, self).filter(|_| binding.continues_lesson()) {
             self.scroll.insert(Panel::Lesson, line);
@@ -133,8 +152,4 @@ impl View {
         };
         done.unwrap_or_else(|why| self.show_refusal(&why))
     }
-}
-
-fn binding_for(key: Key) -> Option<&'static KeyBinding> {
-    TABLE.iter().find(|row| row.keys.contains(&key))
 }

@@ -198,7 +198,10 @@ impl PaneAllocator<'_> {
     }
 
     fn lay_out_medium(&mut self, body: Rect) {
-        let (upper, rest) = split_rows(body, body.height * 40 / 100);
+        // Boxes and lag bars take two lines for each standby. They get one more line where that is enough, unless a verdict needs it.
+        let (usual, wanted) = (body.height * 40 / 100, self.model.nodes.len() as u16 * 2 + 1);
+        let grows = wanted == usual + 1 && self.model.verification.is_none() && !self.has_groups();
+        let (upper, rest) = split_rows(body, usual + u16::from(grows));
         let replication = self.place_cluster_at_left(upper);
         self.place_panel(Panel::Replication, replication);
         let (middle, rest) = split_rows(rest, rest.height.div_ceil(2));

@@ -1,4 +1,5 @@
-//! How far each standby has received, written, flushed and replayed the WAL of its upstream; stale values show their age.
+//! How far each standby has received, written, flushed and replayed the WAL of the primary; stale values show their age. While the primary is
+//! down, the sandbox compares the standbys with each other.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -9,7 +10,7 @@ use ratatui::text::{Line, Span};
 use crate::model::basics::terms::{Stream, SyncState, WalStatus};
 use crate::model::nodes::slots::Slot;
 use crate::model::replication::status::{LinkStatus, StandbyStatus};
-use crate::model::{Lsn, Model, NodeName};
+use crate::model::{Lsn, Model, Node, NodeName};
 use crate::ui::pane::Pane;
 use crate::ui::rows::{self, Mentions};
 use crate::ui::theme::Theme;
@@ -30,7 +31,10 @@ const STAGES: [&str; 4] = ["sent", "write", "flush", "replay"];
 
 pub(super) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
     let theme = &view.theme;
-    let standbys = model.replication_status();
+    // A lesson may ask which standby is ahead.
+    let positions = model.shared.script.is_none().then(|| model.lags_without_primary()).flatten();
+    let compares = positions.is_some();
+    let standbys = positions.unwrap_or_else(|| model.lags());
     let inner =
         widgets::draw_panel_frame(buf, pane.area, title(model, &standbys), view.focus == Panel::Replication, theme);
     // Below the standbys, the subscriptions between groups.
@@ -49,7 +53,7 @@ pub(super) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
         }
         return;
     }
-    let columns = StandbyColumns::of(inner.width, &standbys, model);
+    let columns = StandbyColumns::of(inner.width, &standbys, model, compares);
     columns.draw_header(buf, inner, theme);
     let body = widgets::skip_top_rows(inner, 1);
     let deep = standbys.len() * 2 <= usize::from(body.height);
@@ -141,7 +145,7 @@ fn title(model: Model, standbys: &[StandbyStatus]) -> String {
     if from.is_empty() { "Replication".to_owned() } else { format!("Replication from {}", from.join(", ")) }
 }
 
-/// The standby's name; with its upstream, which all values compare it with, where that isn't the server that the clients write to.
+/// The standby's name; with its upstream, where that isn't the server that the clients write to.
 fn standby_row_label(standby: &StandbyStatus, model: Model) -> String {
     match &standby.upstream {
         Some(up) if model.write_target_name() != Some(up) => format!("{}←{up}", standby.name),
@@ -171,19 +175,22 @@ struct StandbyColumns {
     bar: u16,
     behind: u16,
     lag: u16,
+    /// Whether the standbys are compared with each other: then their positions take the place of `sync`.
+    compares: bool,
 }
 
 impl StandbyColumns {
-    fn of(width: u16, standbys: &[StandbyStatus], model: Model) -> Self {
+    fn of(width: u16, standbys: &[StandbyStatus], model: Model, compares: bool) -> Self {
         let longest =
             standbys.iter().map(|r| prose::width(&standby_row_label(r, model)) + 2).max().unwrap_or(9).min(14) as u16;
-        let mut c = Self { name: longest.max(8), state: 17, sync: 9, bar: 0, behind: 8, lag: 0 };
+        let (state, sync) = if compares { (14, 12) } else { (17, 9) };
+        let mut c = Self { name: longest.max(8), state, sync, bar: 0, behind: 8, lag: 0, compares };
         if width < c.used_width() {
             c.name = (c.name + width).saturating_sub(c.used_width()).min(longest).max(6);
         }
         // "heard 58.2 s ago" still fits.
         c.state -= u16::from(width < c.used_width());
-        if width >= c.used_width() + 9 {
+        if width >= c.used_width() + 9 && !compares {
             c.lag = 8;
         }
         if width >= c.used_width() + 27 {
@@ -206,7 +213,14 @@ impl StandbyColumns {
 
     fn draw_header(&self, buf: &mut Buffer, area: Rect, theme: &Theme) {
         let name = if self.name < 7 { "node" } else { "standby" };
-        let heads = [name, "state", "sync", "sent ▸ write ▸ flush ▸ replay", "behind", "time"];
+        let heads = [
+            name,
+            "state",
+            if self.compares { "received" } else { "sync" },
+            "sent ▸ write ▸ flush ▸ replay",
+            "behind",
+            "time",
+        ];
         widgets::draw_row(
             buf,
             area,
@@ -228,12 +242,26 @@ impl StandbyColumns {
         let (glyph, style) = badge.map_or(("?", value), |face| (face.glyph, face.style));
         let lag =
             if standby.idle { "idle".to_owned() } else { standby.lag_us.map_or_else(|| "?".to_owned(), format_lag) };
+        let (third, behind) = match (self.compares, standby.behind) {
+            (true, behind) => {
+                let at = standby.received().map_or_else(|| "?".to_owned(), |lsn| lsn.to_string());
+                let style =
+                    if model.node(&standby.name).is_some_and(Node::is_responding) { Style::new() } else { theme.dim };
+                let behind = if behind == Some(0) {
+                    Span::styled("most WAL", theme.good)
+                } else {
+                    Span::styled(format_behind(behind), style)
+                };
+                (Span::styled(at, style), behind)
+            }
+            (false, behind) => (sync_state_span(standby, theme), Span::styled(format_behind(behind), value)),
+        };
         let texts = [
             span!(style; "{glyph} {}", standby_row_label(standby, model)),
             link_state_span(standby, self.state, theme),
-            sync_state_span(standby, theme),
+            third,
             Span::raw(""),
-            Span::styled(standby.behind.map_or_else(|| "?".to_owned(), metrics::format_bytes), value),
+            behind,
             Span::styled(lag, value),
         ];
         widgets::draw_row(buf, row, &widgets::table_row_cells(&self.widths(), 4, texts));
@@ -275,6 +303,10 @@ fn sync_state_span(standby: &StandbyStatus, theme: &Theme) -> Span<'static> {
         }
         Some(part) => Span::styled(part.word(), value_style(standby, theme)),
     }
+}
+
+fn format_behind(bytes: Option<u64>) -> String {
+    bytes.map_or_else(|| "?".to_owned(), metrics::format_bytes)
 }
 
 fn format_lag(us: i64) -> String {

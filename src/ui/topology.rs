@@ -217,7 +217,7 @@ impl<'a> NodeTree<'a> {
 
     fn standby_status(&self, branch_index: usize) -> Option<&StandbyStatus> {
         self.standbys
-            .get_or_init(|| self.model.replication_status())
+            .get_or_init(|| self.model.lags())
             .iter()
             .find(|status| status.name == self.node(branch_index).name)
     }
@@ -365,6 +365,8 @@ struct NodeCard {
     /// The node that began the timeline, where another timeline has the same number.
     began_by: String,
     note: String,
+    /// Whether the node doesn't answer, so that its position is the one last seen.
+    is_stale: bool,
     /// The style of its values: dimmed if they are stale.
     value: Style,
     /// The style of the note, where the values are stale or commits wait there.
@@ -391,9 +393,16 @@ impl NodeCard {
             timeline: sample.map(|s| format!("tl {}", s.timeline)).unwrap_or_default(),
             began_by: model.ambiguous_timeline_creator(node).map(|by| format!(" of {by}")).unwrap_or_default(),
             note: node_card_note(model, node, standby, waits),
+            is_stale: !node.is_responding(),
             value: if stale { theme.dim } else { Style::new() },
             warning: (stale || waits > 0).then_some(theme.warn),
         }
+    }
+
+    /// A position that is only the one last seen, called so: for a box that has no line for the note.
+    fn last_seen_position(&self, max_width: usize) -> Option<String> {
+        let words = ["last seen", "last", "was"].into_iter().filter(|_| self.is_stale && !self.lsn.is_empty());
+        prose::first_fitting(words.map(|word| format!("{word} {}", self.lsn)), max_width)
     }
 }
 

@@ -8,9 +8,10 @@ use ratatui::buffer::Buffer;
 
 use crate::keys::{Intent, Key};
 use crate::model::lab::journal::Tone;
-use crate::model::lessons::condition::{Condition, Metric};
+use crate::model::lessons::condition::{Condition, Metric, QuantityValue};
 use crate::model::lessons::script::{HighlightTarget, ScreenPart, Script};
 use crate::model::{Lab, Model, Node, NodeName, Stamp};
+use crate::ui::bindings::actions::why_next_step_is_blocked;
 use crate::ui::class::{ClassStatus, Schedule};
 use crate::ui::theme::{ColourMode, Glyphs, Shade, Theme};
 use crate::ui::windows::input_line::InputLine;
@@ -215,6 +216,8 @@ pub struct View {
     pub recent: Vec<Panel>,
     /// Whether the focused panel has the whole screen.
     pub zoom: bool,
+    /// The focus to return to, where zooming moved it to the panel that the lesson points at.
+    pub focus_before_zoom: Option<Panel>,
     /// Whether a sentence in large letters is above the panels.
     pub large: bool,
     /// The node that commands are for; None for the primary.
@@ -229,6 +232,10 @@ pub struct View {
     pub windows: Vec<Box<dyn Window>>,
     /// The statements that were run in the SQL window, the newest last, each once.
     pub statements: Vec<String>,
+    /// The lines that were entered at the prompt, the newest last, each once.
+    pub commands: Vec<String>,
+    /// Why the lesson last refused to continue: the toast that says so goes when the reason does.
+    pub next_step_refusal: Option<String>,
     /// The answer to the last key.
     pub toast: Option<Toast>,
     /// The moment shown, while it is in the past.
@@ -260,6 +267,17 @@ impl View {
     /// Whether the lesson has a panel.
     pub(super) fn has_lesson(&self, model: Model) -> bool {
         model.shared.script.is_some() && self.medium != Medium::Page
+    }
+
+    /// Whether a maximised panel covers the lesson's text.
+    pub(super) fn hides_lesson(&self, model: Model) -> bool {
+        self.zoom && !self.large && self.focus != Panel::Lesson && self.has_lesson(model)
+    }
+
+    /// Restores the maximised panel.
+    pub(super) fn close_zoom(&mut self) {
+        self.zoom = false;
+        self.focus = self.focus_before_zoom.take().unwrap_or(self.focus);
     }
 
     /// What covers the cluster and takes the keys, in words: a window, or the past.
@@ -313,6 +331,10 @@ impl View {
         self.cross_group_values
             .extend(goal.filter_map(|one| Some((one.text.clone(), one.describe_as_goal(home(one)?)))));
         let model = lab.group_at(self.group);
+        if let Some(why) = self.next_step_refusal.take_if(|why| why_next_step_is_blocked(model).as_ref() != Some(&*why))
+        {
+            self.toast.take_if(|toast| toast.text.ends_with(&why));
+        }
         let text = model.shared.script.as_ref().and_then(Script::displayed_text_index);
         if std::mem::replace(&mut self.text, text) != text {
             self.scroll.remove(&Panel::Lesson);
@@ -347,6 +369,12 @@ impl View {
 
     /// A metric's current value, even for a group that isn't shown.
     pub(super) fn metric(&self, metric: &Metric, model: Model) -> String {
+        // As in the panels, the heartbeat alone is no lag.
+        let standby =
+            metric.node().filter(|_| metric.quantity_name() == "replay_lag").and_then(|n| model.group.node(n));
+        if standby.is_some_and(|node| model.lag_of(node).idle) {
+            return metric.describe(&QuantityValue::Number(0.0));
+        }
         self.cross_group_values.get(&metric.to_string()).cloned().unwrap_or_else(|| metric.describe_current(model))
     }
 

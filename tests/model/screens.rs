@@ -3,6 +3,7 @@
 mod colours;
 mod keys;
 mod menus;
+mod sandbox;
 mod texts;
 
 use std::sync::LazyLock;
@@ -364,7 +365,7 @@ fn windows() -> Vec<Box<dyn Window>> {
     let input = InputLine::with_text("日本 sync first 1 (s1");
     vec![
         Box::new(HelpWindow { scroll: 3, ..HelpWindow::new(TABLE) }),
-        Box::new(CommandWindow { input: input.clone(), selected: Some(9) }),
+        Box::new(CommandWindow { input: input.clone(), selected: Some(9), recalled: None }),
         Box::new(ConfirmWindow { question: Confirmation::Run(Command::RESET), choice: 1 }),
         Box::new(ConfirmWindow { question: Confirmation::Quit, choice: 2 }),
         Box::new(RuleWindow::new(model.first_group())),

@@ -113,7 +113,7 @@ impl<'a> Model<'a> {
     }
 
     /// Whether a command in progress may take the primary down, or bring up another one.
-    pub(in crate::model) fn primary_may_change(self) -> bool {
+    pub fn primary_may_change(self) -> bool {
         self.active_commands().any(|command| command.facts().primary_effect != PrimaryEffect::Unchanged)
     }
 

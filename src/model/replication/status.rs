@@ -112,7 +112,7 @@ impl Model<'_> {
     }
 
     /// Whether only the heartbeat is written: nothing by the lab's writer nor, as the growth of the WAL shows, by other programs.
-    fn only_heartbeat_is_written(self, upstream: Option<&Node>) -> bool {
+    pub(super) fn only_heartbeat_is_written(self, upstream: Option<&Node>) -> bool {
         // Two samples in a row: a checkpoint or autovacuum brings some ten pages at once (68 kB seen), but not every time.
         let is_written = |node: &Node| node.wal_rates.iter().all(|grew| *grew > HEARTBEAT_BYTES);
         self.writer.pulse.commits == 0 && !upstream.into_iter().chain(self.primary_node()).any(is_written)

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::basics::ranges::Ranges;
 use crate::model::basics::text::joined;
+use crate::model::work::acked_wal::AckedWal;
 
 /// What the client learned of one write. Never decided by time; see `docs/facts.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -130,6 +131,9 @@ pub struct Ledger {
     /// Whether a primary ever had a synchronous rule since the ledger began. If not, all commits were asynchronous.
     #[serde(rename = "ruled")]
     pub had_sync_rule: bool,
+    /// Where in the primary's WAL the latest acknowledged writes are.
+    #[serde(default)]
+    pub acked_wal: AckedWal,
     counts: LedgerCounts,
 }
 
@@ -155,7 +159,15 @@ impl Ledger {
             if *ack == Ack::Acked {
                 add_range(&mut self.fresh, *range);
             }
+            if matches!(ack, Ack::Acked | Ack::AckedWithWarning) {
+                self.acked_wal.record_acks(range.count());
+            }
         }
+    }
+
+    /// How many writes were acknowledged without a warning since the last sample of the primary, and may be guaranteed.
+    pub fn undecided_count(&self) -> u64 {
+        count(&self.fresh)
     }
 
     /// At a sample of the primary, decides whether the writes acknowledged since the last one are guaranteed. Returns whether any is.
@@ -169,6 +181,7 @@ impl Ledger {
 
     /// Another node is the primary: whether writes acknowledged since the old one's last sample were guaranteed will never be known.
     pub fn record_primary_change(&mut self) {
+        self.acked_wal = AckedWal::default();
         add_all(&mut self.open, &std::mem::take(&mut self.fresh));
     }
 

@@ -56,6 +56,7 @@ pub fn resolve_guarantee(model: &mut ModelMut) {
     // If it isn't known which standby confirms, nothing is guaranteed.
     let clear = model.primary_node().is_some_and(|p| model.view().foreign_senders(p).is_empty());
     let counts = same && is_primary && !changing && clear && commits_wait_for_sync_rule(model.view());
+    place_acked_writes(model, end, counts, same);
     let guaranteed = model.ledger.resolve_guarantee(counts);
     if is_primary {
         let mut rule_coverage = std::mem::take(&mut model.rule_coverage);
@@ -63,6 +64,22 @@ pub fn resolve_guarantee(model: &mut ModelMut) {
         model.rule_coverage = rule_coverage;
     }
     model.sampled_rule = (!changing && is_primary && clear).then_some(seen);
+}
+
+/// Records that the writes acknowledged since the primary's last sample are in its WAL before `end`.
+fn place_acked_writes(model: &mut ModelMut, end: Lsn, are_guaranteed: bool, is_same_rule: bool) {
+    let guaranteed = if are_guaranteed { model.ledger.undecided_count() } else { 0 };
+    let standbys = model.nodes.iter().filter(|n| n.is_standby());
+    let replicated = standbys.filter_map(|n| Some(n.sample.as_ref()?.wal)).min().unwrap_or(end);
+    let writes_here = model.writer.plan.target == model.primary;
+    let acked_wal = &mut model.group.ledger.acked_wal;
+    if !writes_here {
+        acked_wal.discard_unplaced();
+    }
+    if !is_same_rule {
+        acked_wal.end_guarantees();
+    }
+    acked_wal.record_sample(end, guaranteed, replicated);
 }
 
 /// Whether the last sample showed a rule that the writer's commits wait for. The rule is the primary's: it guarantees nothing

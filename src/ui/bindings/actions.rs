@@ -1,7 +1,9 @@
 //! The key handlers of the main screen, referenced from `bindings::TABLE`.
 
 use crate::keys::{Intent, Key, QuitMode};
-use crate::model::commands::{Command, LinkCommand, MemberCommand, NodeCommand, PowerAction, RuleCommand};
+use crate::model::commands::{
+    Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction, RuleCommand,
+};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::Playback;
 use crate::model::lessons::script::{Script, Step, StepProgress};
@@ -9,6 +11,7 @@ use crate::model::network::links::{LinkFaultKind, LinkSelector};
 use crate::model::nodes::sample::NodeState;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::{Lab, LabStage, Model, NodeName};
+use crate::ui::bindings::next_steps::has_failed;
 use crate::ui::lesson::sql_answers;
 use crate::ui::topology;
 use crate::ui::view::{KeyResult, Panel, View};
@@ -27,6 +30,14 @@ pub fn running_lesson(model: Model<'_>) -> KeyResult<&Script> {
 pub fn toggle_freeze(model: Model, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
     Ok(if node.is_frozen() { PowerAction::Thaw } else { PowerAction::Freeze }.command_for(node.name.clone()))
+}
+
+pub fn promote(model: Model, view: &View) -> KeyResult<Command> {
+    let node = view.require_selected_node(model)?;
+    if model.primary.as_ref() == Some(&node.name) && has_failed(node) {
+        return Err(format!("{} is the failed primary: O fails over, or select a standby to promote", node.name));
+    }
+    Ok(HandoverCommand::Promote(node.name.clone()).into())
 }
 
 pub fn stop_or_start(model: Model, view: &View) -> KeyResult<Command> {
@@ -98,6 +109,7 @@ pub fn tell_class_learner_is_stuck(_: Model, view: &mut View) -> KeyResult<Optio
 
 pub fn next_step(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     if let Some(why) = why_next_step_is_blocked(model) {
+        view.next_step_refusal = Some(why.clone());
         return Err(why);
     }
     view.scroll.remove(&Panel::Lesson);
@@ -283,13 +295,28 @@ pub fn open_details_or_toggle_zoom(lab: &Lab, view: &mut View) {
     if view.focus == Panel::Journal {
         view.windows.push(Box::new(StepsWindow::new(lab.group_at(view.group), view)));
     } else {
-        view.zoom = !view.zoom;
+        toggle_zoom(lab, view);
     }
+}
+
+/// Unless the user has focused another panel, the one that the lesson points at is maximised.
+pub fn toggle_zoom(lab: &Lab, view: &mut View) {
+    if view.zoom {
+        return view.close_zoom();
+    }
+    let marked = lab.shared.script.iter().flat_map(Script::highlights).find_map(Panel::for_highlight);
+    if let Some(panel) =
+        marked.filter(|panel| view.focus == Panel::Cluster && panel.is_available(lab.group_at(view.group)))
+    {
+        view.focus_before_zoom = Some(std::mem::replace(&mut view.focus, panel));
+    }
+    view.zoom = true;
 }
 
 pub fn close_zoom_or_reset_focus(_: &Lab, view: &mut View) {
     if view.zoom || view.large {
-        (view.zoom, view.large) = (false, false);
+        view.close_zoom();
+        view.large = false;
     } else if view.journal.is_some() {
         view.journal = None;
     } else if view.focus != Panel::Cluster {

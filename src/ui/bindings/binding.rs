@@ -1,8 +1,11 @@
 //! A row of `bindings::TABLE`: a key's label, its handler, and when it is available. Every list of keys is built from these.
 
+use std::borrow::Cow;
+
 use crate::keys::{Intent, Key};
-use crate::model::commands::Command;
 use crate::model::commands::admit::check_admission;
+use crate::model::commands::{Command, RuleCommand};
+use crate::model::replication::sync_rule::SyncRule;
 use crate::model::{Lab, Model};
 use crate::ui::bindings::actions::{running_lesson, why_next_step_is_blocked};
 use crate::ui::view::{KeyResult, View, Window};
@@ -140,16 +143,25 @@ impl KeyBinding {
         }
     }
 
-    /// Its label; a key that toggles is named after what it would do now.
-    pub fn label(&self, model: Model, view: &View) -> &'static str {
-        let KeyHandler::Action(make) = self.handler else { return self.label };
-        let command_text = make(model, view).map(|command| command.to_string()).unwrap_or_default();
-        match command_text.split_once(' ').unwrap_or((&command_text, "")) {
+    /// Its label; a key that toggles or cycles is named after what it would do now.
+    pub fn label(&self, model: Model, view: &View) -> Cow<'static, str> {
+        let KeyHandler::Action(make) = self.handler else { return self.label.into() };
+        let command_text = match make(model, view) {
+            Ok(Command::Rule(RuleCommand::Sync(rule))) => {
+                return match rule {
+                    SyncRule::Off => "sync off".into(),
+                    SyncRule::First(k, _) => format!("FIRST {k}").into(),
+                    SyncRule::Any(k, _) => format!("ANY {k}").into(),
+                };
+            }
+            made => made.map(|command| command.to_string()).unwrap_or_default(),
+        };
+        Cow::Borrowed(match command_text.split_once(' ').unwrap_or((&command_text, "")) {
             ("thaw", _) => "thaw",
             ("start", _) => "start",
             ("heal", link) if !link.is_empty() => "heal",
             ("resume", _) => "resume",
             _ => self.label,
-        }
+        })
     }
 }

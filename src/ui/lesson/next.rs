@@ -68,8 +68,8 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
         return prompt_line("Space", " continues towards the current text", "", theme);
     }
     let spin = spinner_frame(model.shared.now);
-    if let Some(jump) = script.jump.as_ref().filter(|j| script.at < j.to || j.reset.is_none()) {
-        let text = format!("{spin} rebuilding the cluster up to step {}", jump.to + 1);
+    if script.jump.as_ref().is_some_and(|j| script.at < j.to || j.reset.is_none()) {
+        let text = format!("{spin} rebuilding the cluster, and repeating the earlier steps");
         return prose::clipped_line(&text, theme.info, width);
     }
     let age = |since: &Stamp| metrics::format_elapsed(model.shared.now.ms_since(*since));

@@ -79,10 +79,13 @@ fn clients_label(tree: &NodeTree, branch_index: usize, max_width: usize, theme: 
 /// node, as after a promotion on one side of a cut.
 fn border_remark(tree: &NodeTree, branch_index: usize, max_width: usize, theme: &Theme) -> Option<(String, Style)> {
     if tree.branches[branch_index].parent.is_none() {
-        let is_cut_off =
-            || tree.root_indices().any(|other| other != branch_index && tree.is_link_cut(branch_index, other));
-        return clients_label(tree, branch_index, max_width, theme)
-            .or_else(|| is_cut_off().then(|| ("╳ cut off".to_owned(), theme.bad)));
+        let cut = || {
+            let other =
+                tree.root_indices().find(|other| *other != branch_index && tree.is_link_cut(branch_index, *other))?;
+            let texts = ["no link to", "cut from", "to"].map(|words| format!("╳ {words} {}", tree.node(other).name));
+            Some((prose::first_fitting(texts, max_width).unwrap_or_else(|| "╳ cut".to_owned()), theme.bad))
+        };
+        return clients_label(tree, branch_index, max_width, theme).or_else(cut);
     }
     if let Some(remark) = tree.upstream_link_label(branch_index, max_width) {
         return Some((
@@ -169,6 +172,7 @@ fn card_lines(card: &NodeCard, max_width: usize, height: usize, theme: &Theme) -
     let Some(left) = height.checked_sub(1) else { return Vec::new() };
     let note =
         note(&card.note, max_width, left).into_iter().map(|text| Line::styled(text, card.warning.unwrap_or_default()));
+    let position = if note.len() == 0 { card.last_seen_position(max_width).unwrap_or(position) } else { position };
     let mut lines = vec![Line::styled(position, card.value)];
     lines.extend(timeline.filter(|_| note.len() < left).map(|text| Line::styled(text, theme.dim)));
     lines.extend(note);

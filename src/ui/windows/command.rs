@@ -23,11 +23,23 @@ pub struct CommandWindow {
     pub input: InputLine,
     /// The completion under the cursor.
     pub selected: Option<usize>,
+    /// While an earlier line is shown: how many lines back it is, and what was typed before.
+    pub recalled: Option<(usize, String)>,
 }
 
 impl CommandWindow {
     pub fn with_text(text: impl Into<String>) -> Self {
-        Self { input: InputLine::with_text(text), selected: None }
+        Self { input: InputLine::with_text(text), ..Self::default() }
+    }
+
+    /// Shows the line that was entered so many lines ago; for 0, what was being typed.
+    fn recall(&mut self, back: usize, view: &View) {
+        if back > view.commands.len() {
+            return;
+        }
+        let draft = self.recalled.take().map_or_else(|| self.input.text.clone(), |(_, draft)| draft);
+        self.input = InputLine::with_text(view.commands.get(view.commands.len() - back).unwrap_or(&draft));
+        self.recalled = (back > 0).then_some((back, draft));
     }
 
     /// Runs the command. One that can't run now stays, with the reason.
@@ -54,7 +66,7 @@ impl Window for CommandWindow {
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
-        let foot = "Tab completes   ↑↓ select   Enter runs   Esc closes";
+        let foot = "Tab completes   ↑ earlier   ↓ select   Enter runs   Esc closes";
         let inner = draw_window_frame(buf, (88, 18), "Command", foot, theme);
         self.input.draw(buf, inner, ": ", theme);
         let list = completions(model, &self.input.text);
@@ -79,7 +91,10 @@ impl Window for CommandWindow {
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
         let list = completions(model, &self.input.text);
         self.selected = self.selected.filter(|p| *p < list.len());
+        let back = self.recalled.as_ref().map_or(0, |(back, _)| *back);
         match key {
+            Key::Up if self.selected.is_none() => self.recall(back + 1, view),
+            Key::Down if back > 0 => self.recall(back - 1, view),
             Key::Down if list.is_empty() => {}
             Key::Down => self.selected = Some(self.selected.map_or(0, |p| (p + 1) % list.len())),
             Key::Up => self.selected = self.selected.and_then(|p| p.checked_sub(1)),
@@ -90,10 +105,15 @@ impl Window for CommandWindow {
             }
             Key::Enter => {
                 *self = Self::with_text(self.selected.map_or(&self.input.text, |p| &list[p].text));
-                return self.submit_command(model, view);
+                let (outcome, text) = (self.submit_command(model, view), self.input.text.trim());
+                if matches!(outcome, WindowOutcome::Close(_)) {
+                    view.commands.retain(|earlier| earlier != text);
+                    view.commands.push(text.to_owned());
+                }
+                return outcome;
             }
             Key::Backspace if self.input.text.is_empty() => return WindowOutcome::Close(None),
-            _ if self.input.key(key) => self.selected = None,
+            _ if self.input.key(key) => (self.selected, self.recalled) = (None, None),
             _ => {}
         }
         WindowOutcome::Stay(None)

@@ -29,10 +29,10 @@ impl FollowWindow {
         Ok(Box::new(Self { standby: node.name.clone(), choice: 0 }))
     }
 
-    /// The nodes that the standby could follow, those that answer first.
+    /// The nodes that the standby could follow: those that answer first, and of them the primary.
     fn candidate_upstreams<'a>(&self, model: Model<'a>) -> Vec<&'a Node> {
         let mut others: Vec<_> = model.group.nodes.iter().filter(|n| n.name != self.standby).collect();
-        others.sort_by_key(|n| !n.is_responding());
+        others.sort_by_key(|n| (!n.is_responding(), model.primary.as_ref() != Some(&n.name)));
         others
     }
 }

@@ -1,4 +1,4 @@
-//! The keys by group, with the reason why one is unavailable, or the glossary; a search covers both. In the past: the keys that work there.
+//! The keys by group, with the reason why one is unavailable, and the commands; or the glossary. A search covers all. In the past: the keys that work there.
 
 use ratatui::buffer::Buffer;
 use ratatui::macros::span;
@@ -7,6 +7,7 @@ use ratatui::text::{Line, Span};
 
 use crate::keys::Key;
 use crate::model::Model;
+use crate::model::commands::{CommandSpec, all_command_specs};
 use crate::ui::bindings::binding::KeyBinding;
 use crate::ui::glossary::{self, Term};
 use crate::ui::past::{PAST, usable_keys};
@@ -16,6 +17,14 @@ use crate::ui::widgets::{self, draw_window_frame};
 use crate::ui::windows::cursor::scroll_from_top;
 use crate::ui::windows::input_line::InputLine;
 use crate::ui::{markdown, prose};
+
+/// The keys of the start screen.
+const START_KEYS: [(&str, &str); 4] = [
+    ("↑ ↓", "select a lesson, or the sandbox"),
+    ("0 … 9", "select a lesson by its number"),
+    ("Enter", "open it; there, ? lists the keys of the lab"),
+    ("q", "quit"),
+];
 
 /// A binding, and why it is unavailable now.
 struct HelpEntry {
@@ -58,7 +67,17 @@ impl HelpWindow {
 
     fn entries(&self, model: Model, view: &View) -> Vec<HelpEntry> {
         let Some(past) = &view.past else {
-            // On the start screen there is no lab yet in which a key could act.
+            // On the start screen there is no lab yet in which a key could act: only a search finds those keys.
+            if model.nodes.is_empty() && self.filter.text.is_empty() {
+                let entry = |(keys, help): (&str, &'static str)| HelpEntry {
+                    group: "The start screen",
+                    keys: keys.to_owned(),
+                    label: "",
+                    help,
+                    why: None,
+                };
+                return START_KEYS.map(entry).into();
+            }
             let why_not =
                 |row: &KeyBinding| if model.nodes.is_empty() { None } else { row.unavailable_reason(model, view) };
             return self
@@ -90,7 +109,7 @@ impl Window for HelpWindow {
         let (words, filter) = (self.shows_glossary, &self.filter);
         let searching = !filter.text.is_empty();
         let (title, other) = match (searching, words) {
-            (true, _) => ("Keys and glossary", "keys or terms"),
+            (true, _) => ("Keys, commands and glossary", "keys or terms"),
             (false, true) => ("Glossary", "keys"),
             (false, false) if view.past.is_some() => ("Keys in the past", "glossary"),
             (false, false) => ("Keys", "glossary"),
@@ -109,13 +128,24 @@ impl Window for HelpWindow {
                 theme,
             );
         }
+        if view.past.is_none() && (searching || !(words || model.nodes.is_empty())) {
+            let matches = |spec: &&CommandSpec| {
+                format!(":{} {} {}", spec.verb, spec.usage, spec.help).to_lowercase().contains(&query)
+            };
+            let commands = all_command_specs().filter(matches);
+            append_with_group_headings(
+                &mut lines,
+                commands.map(|spec| ("Commands", command_lines(spec, width, theme))),
+                theme,
+            );
+        }
         if searching || words {
             let item = |term: &Term| markdown::render(&format!("- **{}**: {}", term.word, term.meaning), width, theme);
             let terms = glossary::terms().filter(|term| term.matches(&query));
             append_with_group_headings(&mut lines, terms.map(|term| (term.group, item(&term))), theme);
         }
         if lines.is_empty() {
-            lines.push(Line::styled("No matching key or term. Try the command prompt: Esc, then :", theme.dim));
+            lines.push(Line::styled("No key, command or term matches.", theme.dim));
         }
         widgets::draw_scrolled_text(buf, widgets::skip_top_rows(inner, 2), lines, self.scroll);
     }
@@ -134,6 +164,11 @@ impl Window for HelpWindow {
     fn input_line(&mut self) -> Option<&mut InputLine> {
         Some(&mut self.filter)
     }
+}
+
+fn command_lines(spec: &CommandSpec, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+    let usage = format!("  :{} {}", spec.verb, spec.usage);
+    prose::wrap_spans(&[span!(theme.key; "{:<12}  ", usage.trim_end()), Span::raw(spec.help)], width, 14)
 }
 
 fn help_entry_for(binding: &KeyBinding, keys: String, why_unavailable: Option<String>) -> HelpEntry {

@@ -53,14 +53,24 @@ impl RuleWindow {
         Self { kind, k: rule.required_confirmations().max(1), names, line: 0 }
     }
 
-    /// The rule as edited so far; off where no name is listed.
-    fn edited_rule(&self) -> SyncRule {
+    /// The rule as edited so far; None where FIRST or ANY lists no name.
+    fn edited_rule(&self) -> Option<SyncRule> {
         let names: Vec<String> = self.names.iter().filter(|(_, on)| *on).map(|(n, _)| n.clone()).collect();
         match self.kind {
-            _ if names.is_empty() => SyncRule::Off,
-            1 => SyncRule::First(self.k, names),
-            2 => SyncRule::Any(self.k, names),
-            _ => SyncRule::Off,
+            0 => Some(SyncRule::Off),
+            _ if names.is_empty() => None,
+            1 => Some(SyncRule::First(self.k, names)),
+            _ => Some(SyncRule::Any(self.k, names)),
+        }
+    }
+
+    /// Goes on by so many kinds. A rule needs names: if none is ticked, the server's own standbys are.
+    fn change_kind(&mut self, by: u8, model: Model) {
+        self.kind = (self.kind + by) % 3;
+        if let Some(server) = model.write_target_name().filter(|_| self.edited_rule().is_none()) {
+            for (name, listed) in &mut self.names {
+                *listed = model.node_by_application_name(name).is_some_and(|node| node.follows(server));
+            }
         }
     }
 
@@ -77,8 +87,16 @@ impl RuleWindow {
 
     /// The SQL that sets the rule, and what it means.
     fn draw_explanation(&self, buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) {
-        let (rule, width) = (self.edited_rule(), usize::from(area.width));
-        let sql = format!("ALTER SYSTEM SET synchronous_standby_names = '{}'", rule.to_setting_value());
+        let width = usize::from(area.width);
+        let Some(rule) = self.edited_rule() else {
+            let text = "▲ No standby is ticked. Tick one with Space, or choose the kind \"off\".";
+            widgets::lines(buf, area, prose::wrap(text, theme.warn, width));
+            return;
+        };
+        let sql = format!(
+            "ALTER SYSTEM SET synchronous_standby_names = '{}'; SELECT pg_reload_conf();",
+            rule.to_setting_value()
+        );
         let rest = widgets::lines(buf, area, prose::wrap(&sql, theme.code, width));
         widgets::lines(
             buf,
@@ -99,7 +117,7 @@ impl Window for RuleWindow {
         let whose =
             rule_text::serving_primary_if_ambiguous(model).map_or(String::new(), |server| format!(" of {server}"));
         let title = format!("Synchronous rule{whose}");
-        let inner = draw_window_frame(buf, (84, self.names.len() as u16 + 12), &title, foot, theme);
+        let inner = draw_window_frame(buf, (84, self.names.len() as u16 + 13), &title, foot, theme);
         let (kind, meaning) = KINDS[usize::from(self.kind.min(2))];
         let mut lines = vec![self.field_line(0, theme, "kind", &format!("◀ {kind} ▶"), meaning)];
         let k = if self.kind == 0 { "–".to_owned() } else { format!("◀ {} ▶", self.k) };
@@ -130,10 +148,12 @@ impl Window for RuleWindow {
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
         match (key, self.line) {
             (Key::Enter, _) => {
-                return WindowOutcome::Close(view.run(model, RuleCommand::Sync(self.edited_rule()).into()));
+                if let Some(rule) = self.edited_rule() {
+                    return WindowOutcome::Close(view.run(model, RuleCommand::Sync(rule).into()));
+                }
             }
-            (Key::Left, 0) => self.kind = (self.kind + 2) % 3,
-            (Key::Right | Key::Char(' '), 0) => self.kind = (self.kind + 1) % 3,
+            (Key::Left, 0) => self.change_kind(2, model),
+            (Key::Right | Key::Char(' '), 0) => self.change_kind(1, model),
             (Key::Left, 1) => self.k = self.k.saturating_sub(1).max(1),
             (Key::Right | Key::Char(' '), 1) => self.k = (self.k + 1).min(16),
             (Key::Left | Key::Right | Key::Char(' '), line) => {

@@ -75,7 +75,11 @@ fn windows() {
     both("help", &model, &with(HelpWindow::new(TABLE)));
     both("help_words", &model, &with(HelpWindow { shows_glossary: true, ..HelpWindow::new(TABLE) }));
     both("help_found", &model, &with(HelpWindow { filter: InputLine::with_text("freeze"), ..HelpWindow::new(TABLE) }));
-    both("palette", &model, &with(CommandWindow { input: InputLine::with_text("fr"), selected: Some(0) }));
+    both(
+        "palette",
+        &model,
+        &with(CommandWindow { input: InputLine::with_text("fr"), selected: Some(0), recalled: None }),
+    );
     both("palette_why", &model, &with(CommandWindow::with_text("promote p")));
     both("confirm", &model, &with(ConfirmWindow { question: Confirmation::Run(Command::RESET), choice: 1 }));
     both(

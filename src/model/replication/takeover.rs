@@ -1,0 +1,52 @@
+//! What a failover would do now: the election, applied to the last samples, and the acknowledged writes that its winner lacks.
+
+use crate::model::failover::election::{Election, ElectionResult, PollAnswer};
+use crate::model::replication::status::LinkStatus;
+use crate::model::replication::sync_rule::SyncRule;
+use crate::model::{Lsn, Model, Node, NodeName};
+
+/// The result of a failover that began now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Takeover {
+    /// This standby would be promoted.
+    By {
+        node: NodeName,
+        /// Acknowledged writes of the lab's clients that it lacks: an estimate, see [`crate::model::work::acked_wal`].
+        missing_writes: u64,
+        /// Bytes of WAL that it lacks, by the primary's last sample.
+        missing_bytes: u64,
+    },
+    /// The election would wait for these standbys.
+    WaitsFor(Vec<String>),
+}
+
+impl Model<'_> {
+    /// What a failover would do now; None without a primary or a standby.
+    pub fn takeover(self) -> Option<Takeover> {
+        let primary = self.primary_node()?;
+        let end = primary.sample.as_ref()?.wal;
+        let is_candidate = |n: &&Node| n.is_standby() && !self.has_diverged_from_primary(n);
+        let candidates = || self.nodes.iter().filter(is_candidate);
+        let answer = |node: &Node| {
+            let own = node.sample.as_ref().filter(|_| node.is_responding())?;
+            // The primary's sample has both positions of one moment.
+            let lag = primary.is_responding().then(|| self.lag_of(node));
+            let gap = lag.filter(|lag| matches!(lag.link, LinkStatus::Connected(_))).and_then(|l| l.unreceived_bytes());
+            let wal = gap.map_or(own.wal, |bytes| Lsn(end.0.saturating_sub(bytes)));
+            Some(PollAnswer { node: node.name.clone(), timeline: own.timeline, wal })
+        };
+        let answers: Vec<PollAnswer> = candidates().filter_map(answer).collect();
+        let standbys: Vec<NodeName> = candidates().map(|n| n.name.clone()).collect();
+        let rule = self.sync_rule_without_primary();
+        match (Election { rule: rule.as_ref(), standbys: &standbys, answers: &answers }).elect(false) {
+            ElectionResult::NoStandby => None,
+            ElectionResult::Wait { missing_standbys, .. } => Some(Takeover::WaitsFor(missing_standbys)),
+            ElectionResult::Elected { node, loss_risk } => {
+                let has = answers.iter().find(|answer| answer.node == node)?.wal;
+                let has_guaranteed = loss_risk.is_none() && rule.as_ref().is_some_and(SyncRule::is_on);
+                let missing_writes = self.ledger.acked_wal.writes_after(has, has_guaranteed);
+                Some(Takeover::By { node, missing_writes, missing_bytes: end.bytes_ahead_of(has) })
+            }
+        }
+    }
+}

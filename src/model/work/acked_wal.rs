@@ -1,0 +1,79 @@
+//! Where in the primary's WAL the acknowledged writes are. A client isn't told the position of its commit, so the writes acknowledged between
+//! two samples of the primary are taken to be spread evenly over the WAL between them. Only `verify` counts exactly.
+
+use std::collections::VecDeque;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::Lsn;
+
+/// Beyond this many spans (two minutes of samples) the oldest are merged.
+const MAX_SPANS: usize = 480;
+
+/// The WAL between two samples.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct WalSpan {
+    start: Lsn,
+    end: Lsn,
+    /// Writes acknowledged meanwhile.
+    acked: u64,
+    /// Those of them that the present synchronous rule guarantees.
+    guaranteed: u64,
+}
+
+/// The acknowledged writes of the present primary that some standby may still lack.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AckedWal {
+    spans: VecDeque<WalSpan>,
+    /// The primary's position at its last sample.
+    end: Option<Lsn>,
+    /// Writes acknowledged since then.
+    unplaced: u64,
+}
+
+impl AckedWal {
+    /// Counts acknowledged writes, until the next sample shows where they are.
+    pub fn record_acks(&mut self, writes: u64) {
+        self.unplaced += writes;
+    }
+
+    /// Forgets the writes since the last sample: another server acknowledged them.
+    pub fn discard_unplaced(&mut self) {
+        self.unplaced = 0;
+    }
+
+    /// The rule has changed: what it guarantees says nothing of earlier writes.
+    pub fn end_guarantees(&mut self) {
+        self.spans.iter_mut().for_each(|span| span.guaranteed = 0);
+    }
+
+    /// At a sample of the primary, whose WAL ends at `end`. `guaranteed` of the writes since the last one were guaranteed, and every standby
+    /// has the WAL up to `replicated`.
+    pub fn record_sample(&mut self, end: Lsn, guaranteed: u64, replicated: Lsn) {
+        let (start, acked) = (self.end.replace(end).unwrap_or(end), std::mem::take(&mut self.unplaced));
+        if acked > 0 {
+            self.spans.push_back(WalSpan { start, end, acked, guaranteed: guaranteed.min(acked) });
+        }
+        while self.spans.front().is_some_and(|span| span.end <= replicated) {
+            self.spans.pop_front();
+        }
+        if self.spans.len() > MAX_SPANS
+            && let Some(oldest) = self.spans.pop_front()
+        {
+            let next = &mut self.spans[0];
+            next.start = oldest.start;
+            next.acked += oldest.acked;
+            next.guaranteed += oldest.guaranteed;
+        }
+    }
+
+    /// About how many acknowledged writes a standby lacks that has the WAL up to `position`; without the guaranteed ones if it surely has those.
+    pub fn writes_after(&self, position: Lsn, has_guaranteed: bool) -> u64 {
+        let missing = |span: &WalSpan| {
+            let writes = span.acked - if has_guaranteed { span.guaranteed } else { 0 };
+            let share = span.end.bytes_ahead_of(position) as f64 / span.end.bytes_ahead_of(span.start).max(1) as f64;
+            writes as f64 * share.min(1.0)
+        };
+        self.spans.iter().rev().take_while(|span| span.end > position).map(missing).sum::<f64>().round() as u64
+    }
+}

@@ -1,0 +1,273 @@
+//! The sandbox leads to a failover: the key line, the outlook, lag against the primary, and the windows on the way.
+
+use super::{both, command, flatten, picture, press, view};
+use crate::support::models::{self, name};
+use crate::support::simulated;
+use replab::keys::{Intent, Key};
+use replab::model::lab::messages::Msg;
+use replab::model::lessons::script::{HighlightTarget, ScreenPart, StepProgress};
+use replab::model::nodes::sample::{NodeState, Sample};
+use replab::model::replication::takeover::Takeover;
+use replab::model::work::ledger::{Ack, IdRange};
+use replab::model::{Lab, Lsn};
+use replab::ui::view::{Panel, View};
+
+const SIZES: [(u16, u16); 2] = [(80, 24), (160, 45)];
+
+fn key_line(lab: &Lab, view: &View, size: (u16, u16)) -> String {
+    picture(lab, view, size).lines().last().unwrap().to_owned()
+}
+
+fn assert_shows(lab: &Lab, view: &View, parts: &[&str]) {
+    for size in SIZES {
+        let drawn = picture(lab, view, size);
+        for part in parts {
+            assert!(flatten(&drawn).contains(part), "{part} is not in\n{drawn}");
+        }
+    }
+}
+
+/// The commands that these keys give.
+fn commands(lab: &Lab, view: &mut View, keys: impl IntoIterator<Item = Key>) -> Vec<String> {
+    let intents = keys.into_iter().flat_map(|key| press(view, lab, key));
+    intents.map(|intent| if let Intent::Command(c) = intent { c.to_string() } else { format!("{intent:?}") }).collect()
+}
+
+fn typed(text: &str) -> impl Iterator<Item = Key> {
+    text.chars().map(|c| if c == '\n' { Key::Enter } else { Key::Char(c) })
+}
+
+fn selecting(node: &str) -> View {
+    View { node: Some(name(node)), ..view() }
+}
+
+fn sample_of(lab: &mut Lab, node: usize) -> &mut Sample {
+    lab.groups[0].nodes[node].sample.as_mut().unwrap()
+}
+
+/// s1 was promoted by hand. s2 still follows the dead p, and s3 streams from s2.
+fn orphaned() -> Lab {
+    let mut lab = models::promoted();
+    let mut s3 = models::live(3, "").groups[0].nodes[3].clone();
+    let mut s2 = models::live(3, "").groups[0].nodes[2].clone();
+    s3.upstream = Some(name("s2"));
+    let sample = s2.sample.as_mut().unwrap();
+    (sample.receiver, sample.senders) = (None, vec![models::sender("s3", "async", [0; 4])]);
+    lab.groups[0].nodes[2] = s2;
+    lab.groups[0].nodes.push(s3);
+    lab.groups[0].verification = None;
+    sample_of(&mut lab, 1).senders.clear();
+    lab
+}
+
+#[test]
+fn key_line_starts_with_the_next_step_and_its_key_does_it() {
+    for (lab, start, keys, expected) in [
+        (models::loaded(), " ↑↓ node  z lag s1 ", "z", "replay pause s1"),
+        (models::busy(), " z resume s2 ", "z", "replay resume s2"),
+        (models::killed(), " O failover ", "O", "failover"),
+        (orphaned(), " F repoint s2  j rejoin p ", "F\n", "follow s2 s1"),
+        (models::promoted(), " j rejoin p ", "jy", "rejoin p"),
+    ] {
+        for size in SIZES {
+            let line = key_line(&lab, &view(), size);
+            assert!(line.starts_with(start) && line.ends_with(": command  q quit"), "{line}");
+        }
+        let mut view = view();
+        assert_eq!(commands(&lab, &mut view, typed(keys)), [expected]);
+        assert_eq!(view.node, None, "the selection stays");
+    }
+    both("orphaned", &orphaned(), &view());
+}
+
+#[test]
+fn a_key_that_works_on_the_selected_node_stays_with_it() {
+    let line = |lab: &Lab, node| key_line(lab, &selecting(node), (80, 24));
+    assert!(line(&orphaned(), "s3").starts_with(" ↑↓ select s2 to repoint "));
+    assert_eq!(commands(&orphaned(), &mut selecting("s3"), typed("F\n")), ["follow s3 s1"]);
+    assert!(!key_line(&orphaned(), &selecting("s2"), (160, 45)).contains("promote"));
+    assert!(line(&models::loaded(), "s2").contains("z lag s2"));
+    assert!(line(&models::split_brain(), "s1").starts_with(" ↑↓ select p to kill "));
+    assert!(line(&models::waiting_election(), "p").starts_with(" ↑↓ select s2 to start "));
+    assert!(command(&models::killed(), "p", 'p').unwrap().contains("O fails over"));
+}
+
+#[test]
+fn a_standby_past_the_fork_is_rejoined_not_repointed() {
+    let mut lab = orphaned();
+    lab.groups[0].nodes.pop();
+    lab.groups[0].nodes[0].state = NodeState::Frozen;
+    let s2 = sample_of(&mut lab, 2);
+    s2.replayed = Some(Lsn(s2.wal.0 + 100));
+    assert!(key_line(&lab, &view(), (80, 24)).starts_with(" j rejoin s2 "));
+    assert_eq!(lab.first_group().lags()[0].behind, None);
+}
+
+#[test]
+fn a_lesson_gets_no_advice() {
+    let mut lab = models::killed();
+    lab.shared.script = models::lesson().shared.script;
+    for size in SIZES {
+        let drawn = picture(&lab, &view(), size);
+        assert!(["failover", "most WAL"].iter().all(|advice| !drawn.contains(advice)), "{drawn}");
+    }
+}
+
+#[test]
+fn standbys_are_compared_while_the_primary_is_down() {
+    let rows = ["s1 disconnected 0/5A1C198", "most WAL", "s2 disconnected 0/5A1A0C8", "8.2 kB"];
+    assert_shows(&models::killed(), &view(), &rows);
+    assert_shows(&models::killed(), &view(), &["p is down: a failover would promote s1"]);
+}
+
+/// p writes four times 100 writes in 10,000 bytes each, under a rule; s1 and s2 have the WAL up to these positions.
+fn written(rule: &str, positions: [u64; 2]) -> simulated::Lab {
+    let mut lab = simulated::Lab::opened(2, None, 0);
+    lab.finish_startup();
+    lab.model.groups[0].writer.arrived = Some(name("p"));
+    for round in 0..=4 {
+        if round > 0 {
+            let range = IdRange { client: 1, first: round * 100 - 99, last: round * 100 };
+            lab.msg(Msg::Tried(vec![range]));
+            lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
+        }
+        let mut p = Sample { wal: Lsn(round * 10_000), ..simulated::primary_with_rule(rule) };
+        for (node, at) in ["s1", "s2"].into_iter().zip(positions.map(|at| at.min(round * 10_000))) {
+            p.senders.push(simulated::sender(node, "async", at, 1));
+            lab.observe(node, simulated::standby(at));
+        }
+        lab.observe("p", p);
+    }
+    lab
+}
+
+#[test]
+fn outlook_names_the_successor_and_the_writes_that_it_lacks() {
+    let lab = written("", [5_000, 25_000]);
+    let line = "If p died now: s2 would take over; it lacks about 150 acknowledged writes";
+    assert_shows(&lab.model, &view(), &[line]);
+    both("outlook", &lab.model, &view());
+    assert!(picture(&lab.model, &view(), (60, 18)).contains("If p died now: s2 takes over, lacks ~150 writes"));
+    let none = "If p died now: s1 would take over; it lacks no acknowledged write";
+    assert_shows(&written("", [40_000, 5_000]).model, &view(), &[none]);
+    // What a synchronous standby lacks isn't acknowledged yet.
+    let mut lab = written("FIRST 1 (s1)", [35_000, 5_000]);
+    assert_shows(&lab.model, &view(), &[none]);
+    lab.state("s1", NodeState::Exited(None));
+    assert_shows(&lab.model, &view(), &["If p died now: a failover would wait for s1"]);
+    // Without the rule s2 is elected, and lacks what only s1 had confirmed.
+    lab.observe("p", Sample { wal: Lsn(40_000), ..simulated::primary_with_rule("") });
+    let expected = Takeover::By { node: name("s2"), missing_writes: 350, missing_bytes: 35_000 };
+    assert_eq!(lab.model.first_group().takeover(), Some(expected));
+}
+
+#[test]
+fn lag_is_shown_against_the_primary_and_conditions_keep_their_meaning() {
+    let lab = orphaned();
+    let model = lab.first_group();
+    let s3 = model.node(&name("s3")).unwrap();
+    assert_eq!((model.standby_status(s3).behind, model.lag_of(s3).behind), (Some(0), Some(4_000)));
+    for size in SIZES {
+        let drawn = picture(&lab, &view(), size);
+        let row = drawn.lines().find(|line| line.contains("s3←")).unwrap();
+        assert!(row.contains("streaming") && row.contains("3.9 kB"), "{drawn}");
+    }
+    // In a healthy cascade, what the upstream hasn't received is added.
+    let mut lab = models::busy();
+    sample_of(&mut lab, 0).senders[1] = models::sender("s2", "quorum", [0, 7_000, 7_000, 45_000]);
+    sample_of(&mut lab, 2).senders[0] = models::sender("s3", "async", [0, 0, 0, 500]);
+    assert_eq!(lab.first_group().lags()[2].behind, Some(7_500));
+}
+
+#[test]
+fn the_heartbeat_alone_is_no_lag() {
+    let behind = |bytes, change: fn(&mut Lab)| {
+        let mut lab = models::live(2, "");
+        sample_of(&mut lab, 0).senders[0] = models::sender("s1", "async", [bytes; 4]);
+        lab.shared.script = models::lesson().shared.script;
+        lab.shared.script.as_mut().unwrap().steps[3].show = vec!["replay_lag(s1)".parse().unwrap()];
+        change(&mut lab);
+        assert_eq!(lab.first_group().replication_status()[0].behind, Some(bytes));
+        SIZES.map(|size| picture(&lab, &view(), size).contains(&format!("{bytes} B")))
+    };
+    assert_eq!(behind(200, |_| ()), [false; 2]);
+    assert_eq!(behind(200, |lab| lab.groups[0].heartbeat = false), [true; 2]);
+    assert_eq!(behind(200, |lab| lab.groups[0].writer.pulse.commits = 1), [true; 2]);
+    assert_eq!(behind(200, |lab| sample_of(lab, 1).replay_paused = true), [true; 2]);
+}
+
+#[test]
+fn rule_key_is_labelled_with_the_next_value() {
+    for (rule, label) in [
+        ("", "S FIRST 1"),
+        ("FIRST 1 (s1, s2)", "S FIRST 2"),
+        ("FIRST 2 (s1, s2)", "S ANY 1"),
+        ("ANY 1 (s1, s2)", "S sync off"),
+    ] {
+        assert_shows(&models::live(2, rule), &view(), &[label]);
+    }
+}
+
+#[test]
+fn rule_window_never_applies_off_by_surprise() {
+    let (lab, mut view) = (models::live(2, ""), view());
+    assert_eq!(commands(&lab, &mut view, [Key::Char('s'), Key::Right, Key::Enter]), ["sync first 1 (s1, s2)"]);
+    let untick =
+        [Key::Char('s'), Key::Right, Key::Down, Key::Down, Key::Char(' '), Key::Down, Key::Char(' '), Key::Enter];
+    assert!(commands(&lab, &mut view, untick).is_empty());
+    assert_shows(&lab, &view, &["No standby is ticked"]);
+}
+
+#[test]
+fn prompt_recalls_earlier_commands() {
+    let (lab, mut view) = (models::loaded(), view());
+    commands(&lab, &mut view, typed(":freeze s1\n:verify\n"));
+    let mut recall = |text: &str, keys: &[Key]| {
+        commands(&lab, &mut view, typed(text).chain(keys.iter().copied()).chain([Key::Enter]))
+    };
+    assert_eq!(recall(":", &[Key::Up]), ["verify"]);
+    assert_eq!(recall(":", &[Key::Up; 5]), ["freeze s1"]);
+    assert_eq!(recall(":", &[Key::Up, Key::Up, Key::Down, Key::Backspace, Key::Char('2')]), ["freeze s2"]);
+    assert_eq!(recall(":kill s2", &[Key::Up, Key::Down]), ["kill s2"]);
+}
+
+#[test]
+fn help_finds_commands_and_keys() {
+    for (word, parts) in
+        [("failover", ["O fail over", ":failover [allow-loss]"]), ("lag", ["z create lag", "(creates lag)"])]
+    {
+        let (lab, mut view) = (models::killed(), view());
+        commands(&lab, &mut view, typed(&format!("?{word}")));
+        assert_shows(&lab, &view, &parts);
+    }
+}
+
+#[test]
+fn zoom_shows_what_the_lesson_marks_and_space_returns_to_the_text() {
+    let (mut lab, mut view) = (models::lesson(), View { size: (160, 45), ..view() });
+    lab.shared.script.as_mut().unwrap().steps[3].highlights = vec![HighlightTarget::Part(ScreenPart::Replication)];
+    press(&mut view, &lab, Key::Char('+'));
+    assert_shows(&lab, &view, &["▸Replication", "Esc back to the lesson"]);
+    assert_eq!(press(&mut view, &lab, Key::Char(' ')), []);
+    assert_eq!((view.zoom, view.focus), (false, Panel::Cluster));
+    assert_eq!(press(&mut view, &lab, Key::Char(' ')).len(), 1);
+}
+
+#[test]
+fn refusal_to_continue_goes_with_its_reason() {
+    let (mut lab, mut view) = (models::lesson_waits(), View { size: (160, 45), ..view() });
+    press(&mut view, &lab, Key::Char(' '));
+    view.sync_with_lesson(&lab);
+    assert!(view.toast.is_some());
+    let script = lab.shared.script.as_mut().unwrap();
+    (script.at, script.progress) = (5, StepProgress::Reading(models::at(192.0)));
+    view.sync_with_lesson(&lab);
+    assert_eq!(view.toast, None);
+}
+
+#[test]
+fn three_standbys_have_boxes_and_bars_on_a_small_screen() {
+    let drawn = picture(&models::live(3, ""), &view(), (80, 24));
+    assert!(drawn.contains("◇ s3 standby─") && drawn.matches("  ██████████").count() == 3, "{drawn}");
+    both("three_standbys", &models::live(3, ""), &view());
+}
