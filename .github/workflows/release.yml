@@ -1,0 +1,66 @@
+# Publishes archives and the install script for a tag such as v0.2.0. Started by hand, it only builds and tries them.
+name: release
+on:
+  push:
+    tags: ["v*"]
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  linux:
+    strategy:
+      matrix:
+        machine: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.machine }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v7.0.1
+      - run: rustup toolchain install stable --profile minimal
+      - run: bash .ci/archive out
+      - run: REPLAB_RELEASE=out sh assets/install.sh && ~/.local/bin/replab play 07 --headless --runtime process
+      - uses: actions/upload-artifact@v7.0.0
+        with:
+          name: ${{ matrix.machine }}
+          path: out
+  macos:
+    needs: linux
+    strategy:
+      matrix:
+        machine: [macos-15, macos-15-intel]
+    runs-on: ${{ matrix.machine }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v7.0.1
+      - run: rustup toolchain install stable --profile minimal
+      - uses: actions/download-artifact@v7.0.0
+        with:
+          pattern: ubuntu-*
+          path: linux
+          merge-multiple: true
+      - name: Take the Linux programs for sidecar relays
+        run: |
+          mkdir relays
+          for name in replab-linux-x86_64 replab-linux-aarch64; do
+            tar -xzOf "linux/$name.tar.gz" "$name/replab" >"relays/$name"
+          done
+      - run: bash .ci/archive out relays/*
+      - run: REPLAB_RELEASE=out sh assets/install.sh && ~/.local/bin/replab replay 07 --headless
+      - uses: actions/upload-artifact@v7.0.0
+        with:
+          name: ${{ matrix.machine }}
+          path: out
+  publish:
+    if: github.ref_type == 'tag'
+    needs: [linux, macos]
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+    steps:
+      - uses: actions/checkout@v7.0.1
+      - uses: actions/download-artifact@v7.0.0
+        with:
+          path: out
+          merge-multiple: true
+      - run: bash .ci/publish out
