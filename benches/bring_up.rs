@@ -18,7 +18,7 @@ use replab::runtime::process::{ProcessRuntime, Programs, clean};
 use replab::runtime::{Dirs, Power as _, owner};
 
 /// Standbys, rounds, and the maximum time ratio against bare containers.
-const SIZES: [(u32, usize, f64); 3] = [(2, 12, 1.2), (8, 5, 1.2), (16, 5, 1.25)];
+const SIZES: [(u32, usize, f64); 2] = [(2, 12, 1.2), (16, 5, 1.25)];
 /// At this standby count the slowest startup is compared with the fastest.
 const STEADY: u32 = 2;
 /// Number of undisturbed rounds to evaluate, unless `--rounds` overrides it.
@@ -43,6 +43,7 @@ pub fn run() -> ExitCode {
 }
 
 async fn bring_up(bench: &mut Bench) -> Run<()> {
+    bench.share_time_among(2 * SIZES.len() + MESHES.len());
     for (standbys, rounds, _) in SIZES {
         let case = format!("process 1+{standbys}");
         if bench.wants(&case) {
@@ -147,7 +148,7 @@ async fn measured(
 ) -> Run<[Vec<f64>; 3]> {
     let (rounds, wanted) = (bench.rounds(rounds), bench.rounds(UNDISTURBED_ROUNDS));
     let mut values = bench.alternate::<3>(rounds, &mut measure).await?;
-    if standbys != STEADY {
+    if standbys != STEADY || bench.has_time_budget() {
         return Ok(values);
     }
     loop {

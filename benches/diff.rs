@@ -38,6 +38,7 @@ pub fn run() -> ExitCode {
 }
 
 async fn diff(bench: &mut Bench) -> Run<()> {
+    bench.share_time_among(2);
     let dir = processes::work_dir()?;
     let (engine, image) = docker::engine_and_image().await?;
     let lab = owner::new_lab_id();

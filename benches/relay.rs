@@ -27,8 +27,8 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
-const ROUNDS: usize = 9;
-const SPAN: Duration = Duration::from_secs(2);
+const ROUNDS: usize = 15;
+const SPAN: Duration = Duration::from_millis(500);
 /// Log-ins, and the first commits under another rule.
 const WARM: Duration = Duration::from_millis(300);
 const CLIENTS: [u32; 2] = [1, 8];
@@ -48,6 +48,8 @@ pub fn run() -> ExitCode {
 }
 
 async fn relay(bench: &mut Bench) -> Run<()> {
+    // For each number of clients: three backends, the endpoint and the sidecar's stream. Then the stream's volume, and startup.
+    bench.share_time_among(5 * CLIENTS.len() + 2);
     let topology = Topology::primary_with_standbys(3);
     let dir = processes::work_dir()?;
     let dirs = Dirs { cache: dir.path().join("cache"), state: dir.path().join("state") };

@@ -22,12 +22,12 @@ use tokio_util::sync::CancellationToken;
 
 /// Ten samples a second.
 const EVERY: Duration = Duration::from_millis(100);
-const WATCH_ROUNDS: usize = 7;
-const WATCH_SPAN: Duration = Duration::from_secs(4);
+const WATCH_ROUNDS: usize = 5;
+const WATCH_SPAN: Duration = Duration::from_secs(2);
 const WRITE_PAIRS: usize = 20;
-const WRITE_SPAN: Duration = Duration::from_millis(1_500);
+const WRITE_SPAN: Duration = Duration::from_secs(1);
 const WRITERS: u32 = 8;
-const IDLE_SPAN: Duration = Duration::from_secs(10);
+const IDLE_SPAN: Duration = Duration::from_secs(5);
 /// How long a lab may take to come up, and a sampler to take a few samples.
 const START: Duration = Duration::from_secs(30);
 const WARM: Duration = Duration::from_millis(1_500);

@@ -38,6 +38,7 @@ pub fn run() -> ExitCode {
 }
 
 async fn writer(bench: &mut Bench) -> Run<()> {
+    bench.share_time_among(LEVELS.len() * CLIENTS.len());
     let lab = Lab::new().ok_or("no PostgreSQL programs")?;
     let p = lab.primary("p", &[]).await;
     let (_s1, _s2) = (lab.standby("s1", p.address.port()).await, lab.standby("s2", p.address.port()).await);

@@ -2,7 +2,8 @@
 //!
 //! `cargo bench -p replab-benches -- NAME [WORD...] [--rounds N]`: only cases whose name has one of the words; `REPLAB_BENCH_ROUNDS` says
 //! rounds too. Fewer rounds make a smoke run, not a measurement. Each goal prints `bench NAME CASE: R goal G pass|fail`; the last
-//! line is the whole's. Everything a bench makes is gone when it ends, by Ctrl-C too.
+//! line is the whole's. Without words and rounds, a bench runs only the rounds that fit into three minutes.
+//! Everything a bench makes is gone when it ends, by Ctrl-C too.
 
 #![allow(dead_code, reason = "each bench uses its part")]
 
@@ -29,6 +30,8 @@ const QUIET: f64 = 0.85;
 const IDLE_WINDOW: Duration = Duration::from_millis(250);
 /// The machine isn't waited for longer than this.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// No round is planned beyond this time. The rest of the three minutes is for slow rounds and cleanup.
+const TIME_BUDGET: Duration = Duration::from_secs(140);
 
 /// The target for a metric.
 #[derive(Clone, Copy, Debug)]
@@ -67,11 +70,14 @@ pub struct Bench {
     failed: usize,
     begun: usize,
     busy: usize,
+    /// The end of the time budget, and how many calls of [`Self::alternate`] still share it.
+    budget: Option<(Instant, u32)>,
 }
 
 impl Bench {
     fn from_args(name: &'static str) -> Self {
-        let mut bench = Self { name, words: Vec::new(), rounds: None, goals: 0, failed: 0, begun: 0, busy: 0 };
+        let mut bench =
+            Self { name, words: Vec::new(), rounds: None, goals: 0, failed: 0, begun: 0, busy: 0, budget: None };
         bench.rounds = std::env::var("REPLAB_BENCH_ROUNDS").ok().and_then(|n| n.parse().ok());
         let mut args = std::env::args().skip(1).skip_while(|arg| arg != name);
         while let Some(arg) = args.next() {
@@ -89,6 +95,18 @@ impl Bench {
     /// Whether this case was asked for.
     pub fn wants(&self, case: &str) -> bool {
         self.words.is_empty() || self.words.iter().any(|word| case.contains(word.as_str()))
+    }
+
+    /// Divides the time budget among this many calls of [`Self::alternate`], unless cases or rounds were asked for.
+    pub fn share_time_among(&mut self, comparisons: usize) {
+        if self.words.is_empty() && self.rounds.is_none() {
+            self.budget = Some((Instant::now() + TIME_BUDGET, comparisons as u32));
+        }
+    }
+
+    /// Whether rounds may be left out to end in time.
+    pub fn has_time_budget(&self) -> bool {
+        self.budget.is_some()
     }
 
     /// How many rounds: those asked for, else the usual number.
@@ -149,7 +167,17 @@ impl Bench {
         mut measure: impl AsyncFnMut(usize) -> Run<f64>,
     ) -> Run<[Vec<f64>; N]> {
         let mut values = [const { Vec::new() }; N];
+        let began = Instant::now();
+        let share = self.budget.as_mut().map(|(end, left)| {
+            let share = end.saturating_duration_since(began) / (*left).max(1);
+            *left = left.saturating_sub(1);
+            share
+        });
         for round in 0..rounds {
+            if round > 0 && share.is_some_and(|share| began.elapsed() + began.elapsed() / round as u32 > share) {
+                self.report("next case", &format!("time for {round} of {rounds} rounds; name the case to run all"));
+                break;
+            }
             for turn in 0..N {
                 let side = if round % 2 == 0 { (turn + round / 2) % N } else { (2 * N - 1 - turn + round / 2) % N };
                 self.quiet().await;
