@@ -12,6 +12,7 @@ mod format_1;
 mod groups;
 mod handbook;
 mod highlights;
+mod install_script;
 mod lesson;
 mod masters;
 mod page;
