@@ -50,17 +50,13 @@ fn eject(dir: &Path, image: &str, words: &[&str]) {
     assert_eq!(passwords.mode() & 0o777, 0o600);
 }
 
-/// Whether Docker Compose is here; a failure on CI.
+/// Whether Docker Compose is here; if not, the test is skipped.
 fn has_compose() -> bool {
     let answers = |program: &str, words: &[&str]| {
         Command::new(program).args(words).output().is_ok_and(|output| output.status.success())
     };
     let found = answers("docker", &["compose", "version"]) || answers("docker-compose", &["version"]);
-    assert!(found || std::env::var("CI").as_deref() != Ok("true"), "no Docker Compose on CI");
-    if !found {
-        eprintln!("SKIPPED: no Docker Compose found");
-    }
-    found
+    crate::support::skip::require(found, "needs Docker Compose")
 }
 
 /// A crashed primary doesn't restart as a second primary; it must be rebuilt as a standby.

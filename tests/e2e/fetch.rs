@@ -2,15 +2,15 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::bare::bare;
+use crate::support::bare::{bare, may_mount};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::pgserver::programs_or_skip;
+use crate::support::skip::{require, skip};
 use crate::support::terminal::Terminal;
 
 /// A mock package client: behaves as `FAKE` says and logs each call.
@@ -44,20 +44,15 @@ esac
 
 const SHORT: &str = "title = \"T\"\nsummary = \"S\"\n[[step]]\nwait = \"acked >= 20\"\nwithin = \"30s\"\n";
 
-/// A test environment with micromamba and a lesson, if this machine can hide its own programs; a failure on CI.
+/// A test environment with micromamba and a lesson, if this machine can hide its own programs.
 fn bare_env() -> Option<TestEnv> {
     bare_env_with("micromamba", CLIENT)
 }
 
 /// The same with this client.
 fn bare_env_with(client: &str, script: &str) -> Option<TestEnv> {
-    programs_or_skip()?;
-    let may_mount = Command::new("unshare").args(["--mount", "true"]).status().is_ok_and(|status| status.success());
-    assert!(may_mount || std::env::var("CI").as_deref() != Ok("true"), "nothing can be mounted on CI");
-    if !may_mount || !Path::new("/usr/lib/postgresql").is_dir() {
-        eprintln!(
-            "SKIPPED: this machine's PostgreSQL can't be hidden (that needs root, and Debian's directory layout)"
-        );
+    let is_debians = programs_or_skip()?.starts_with("/usr/lib/postgresql");
+    if !may_mount() || !require(is_debians, "needs PostgreSQL from a Debian package, to hide it") {
         return None;
     }
     let env = TestEnv::prepared(Backend::Process);
@@ -262,7 +257,7 @@ fn an_ordinary_user_plays_with_apt() {
 fn an_ordinary_user_plays_with_micromamba() {
     let there = std::env::split_paths(&std::env::var_os("PATH").unwrap()).find(|dir| dir.join("micromamba").is_file());
     let Some(dir) = there else {
-        eprintln!("SKIPPED: no micromamba here");
+        skip("needs micromamba");
         return;
     };
     an_ordinary_user_plays(&format!("{}:/usr/bin:/bin", dir.display()), "micromamba");

@@ -82,12 +82,7 @@ fn in_own_netns(env: &TestEnv, words: &[&str]) -> Command {
 
 fn can_unshare_network() -> bool {
     let can = Command::new("unshare").args(["--net", "ip", "link", "set", "lo", "up"]).status();
-    let can = can.is_ok_and(|status| status.success());
-    assert!(can || std::env::var("CI").as_deref() != Ok("true"), "no network of its own on CI");
-    if !can {
-        eprintln!("skipped: no network of its own can be made (that needs root)");
-    }
-    can
+    crate::support::skip::require(can.is_ok_and(|status| status.success()), "needs root, for a network namespace")
 }
 
 const SOME_WRITES: &str = "title = \"T\"\nsummary = \"S\"\n[[step]]\nwait = \"acked >= 20\"\nwithin = \"30s\"\n";

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::items::Item;
+use crate::items::{Item, MACOS_LINTS};
 
 /// Path prefixes, and parts of the names of items that a change there may break. Other paths are covered by `cargo test` only.
 const TOUCHES: &[(&str, &[&str])] = &[
@@ -81,7 +81,7 @@ fn touched(file: &str) -> Vec<String> {
 }
 
 /// The items affected by these files, interleaved so that an interrupted run has covered some of each. Lessons come first, because their own
-/// files changed.
+/// files changed. The lints for macOS take minutes, and come last.
 pub fn select<'a>(items: &[&'a Item], files: &[String]) -> Vec<&'a Item> {
     let mut parts: Vec<String> = files.iter().flat_map(|file| touched(file)).collect();
     parts.sort();
@@ -101,7 +101,11 @@ pub fn select<'a>(items: &[&'a Item], files: &[String]) -> Vec<&'a Item> {
             selected.extend(next);
         }
         if selected.len() == before {
-            return selected;
+            break;
         }
     }
+    if files.iter().any(|file| ["src/", "Cargo.", ".ci/macos-lints"].iter().any(|prefix| file.starts_with(prefix))) {
+        selected.extend(items.iter().filter(|item| item.name == MACOS_LINTS));
+    }
+    selected
 }

@@ -14,7 +14,7 @@ use crate::matrix::{faults, page};
 use crate::state::State;
 use crate::stop;
 use crate::support::env::{Backend, TestEnv};
-use crate::support::{engines, lessons};
+use crate::support::{engines, lessons, skip};
 
 use replab::report::Report;
 use replab::runtime::versions::major_of;
@@ -29,14 +29,17 @@ const TEST_LIMIT: Duration = Duration::from_mins(15);
 const BY_VERSION: [&str; 5] =
     ["facts::", "failover::manual_and_automatic_failover", "settings::", "shortfall::each_setting", "slots::"];
 const EXERCISES: [char; 2] = ['4', '5'];
-/// Manual-only tests: they write screenshots, or search without a time limit.
-const MANUAL_ONLY: [&str; 2] = ["e2e::screenshots::", "mismatches::hunt"];
+/// Manual-only tests: they write screenshots, search without a time limit, or are run by other tests.
+const MANUAL_ONLY: [&str; 3] = ["e2e::screenshots::", "mismatches::hunt", "runner::"];
 /// Chaos rounds per oracle run.
 const ORACLE_ROUNDS: u32 = 6;
 /// A lesson takes a minute; chaos takes a minute plus startup and quiescing.
 const LIMIT: Duration = Duration::from_mins(6);
 /// A lesson on another engine, which is unpacked first and has a shorter timeout of its own.
 const OTHER_ENGINE_LIMIT: Duration = Duration::from_mins(9);
+/// The item that lints the program for macOS. Its first run installs a toolchain and checks every dependency.
+pub const MACOS_LINTS: &str = "macos/clippy";
+const MACOS_LIMIT: Duration = Duration::from_mins(20);
 
 pub struct Item {
     pub name: String,
@@ -61,6 +64,8 @@ enum ItemKind {
     /// A lesson about links, or a chaos seed, with sidecar relays.
     Sidecar(&'static str),
     SidecarChaos(u32),
+    /// Clippy with macOS as the target.
+    MacosLints,
 }
 
 /// Lessons that cut, slow or throttle links.
@@ -184,21 +189,23 @@ pub fn all() -> Vec<Item> {
             });
         }
     }
+    items.push(Item { name: MACOS_LINTS.to_owned(), backend: Backend::Process, what: ItemKind::MacosLints });
     items
 }
 
 impl Item {
-    /// Runs it; an error says in a line why it failed.
+    /// Runs it; an error says in a line why it failed. An item that can't run here leaves its reason in `skip`.
     pub fn run(&self, state: &State) -> Result<(), String> {
-        let available = catch_unwind(|| self.backend.is_available()).unwrap_or(false);
-        if !available {
-            return Err(format!("{} is not available on this machine", backend_name(self.backend)));
+        let needs_no_backend = matches!(self.what, ItemKind::Test(_) | ItemKind::MacosLints);
+        if !needs_no_backend && !catching(|| self.backend.is_available())? {
+            return Ok(());
         }
         match self.what {
             ItemKind::Row(fault) => self.row(fault, state),
             ItemKind::Lesson(lesson, solution) => self.lesson(lesson, solution, state),
             ItemKind::Test(ref test) => self.test(test, state),
             ItemKind::OtherEngine(engine, lesson) => self.on_other_engine(engine, lesson, state),
+            ItemKind::MacosLints => self.macos_lints(state),
             ItemKind::Oracle(seed) => self.oracle(seed),
             ItemKind::Sidecar(lesson) => {
                 self.program(&[&["play", lesson, "--headless"][..], &SIDECAR_ARGS].concat(), state)
@@ -245,7 +252,7 @@ impl Item {
         let log = state.log(&self.name);
         let output = std::fs::read_to_string(&log).map_err(|e| e.to_string())?;
         if let Some(why) = engines::skip_reason(status, &output) {
-            return Err(why);
+            return catching(|| engines::skip(&why));
         }
         match status.code() {
             Some(0) => self.check_report(&file).map(drop),
@@ -280,8 +287,7 @@ impl Item {
         ];
         self.program(&words, state)?;
         let report = self.check_report(&file)?;
-        let replayed =
-            catch_unwind(|| lessons::replays_to(&recording, &report)).map_err(|panic| panic_message(panic.as_ref()));
+        let replayed = catching(|| lessons::replays_to(&recording, &report));
         if replayed.is_ok()
             && solution == 1
             && self.backend == Backend::Docker(18)
@@ -325,7 +331,21 @@ impl Item {
         std::fs::set_permissions(dir.path(), Permissions::from_mode(0o711)).map_err(|e| e.to_string())?;
         let ended = self.run_ok(cargo.env("TMPDIR", dir.path()), TEST_LIMIT, state);
         stop::sweep_envs(dir.path());
+        let output = std::fs::read_to_string(state.log(&self.name)).unwrap_or_default();
+        if let Some(line) = output.lines().skip_while(|line| !line.starts_with(skip::SUMMARY)).nth(1) {
+            // The test has already failed if `CI` forbids this skip.
+            skip::skip_even_on_ci(line.trim_start().trim_start_matches('1'));
+        }
         ended
+    }
+
+    fn macos_lints(&self, state: &State) -> Result<(), String> {
+        let has_client = Command::new("micromamba").arg("--version").output().is_ok();
+        if !catching(|| skip::require(has_client, "needs micromamba"))? {
+            return Ok(());
+        }
+        let mut script = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join(".ci/macos-lints"));
+        self.run_ok(script.arg(Path::new(env!("CARGO_TARGET_TMPDIR")).join("macos")), MACOS_LIMIT, state)
     }
 
     /// Runs the binary in its own test environment.
@@ -355,15 +375,20 @@ fn freezes(lesson: &str) -> Result<bool, String> {
     scenario::load(lesson).map(|lesson| lesson.script.freezes_nodes()).map_err(|e| e.to_string())
 }
 
+/// Turns a panic into an error.
+fn catching<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+    catch_unwind(AssertUnwindSafe(work)).map_err(|panic| panic_message(panic.as_ref()))
+}
+
 /// Runs work whose labs are in this process; a panic becomes an error.
 fn in_process<T>(work: impl Future<Output = T>) -> Result<T, String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    let played = catch_unwind(AssertUnwindSafe(|| runtime.block_on(stop::unless_stopped(work))));
+    let played = catching(|| runtime.block_on(stop::unless_stopped(work)));
     runtime.shutdown_timeout(Duration::from_secs(5));
     if stop::requested() {
         stop::sweep_own();
     }
-    played.map_err(|panic| panic_message(panic.as_ref()))
+    played
 }
 
 /// The first line of a panic.

@@ -101,7 +101,7 @@ fn main() -> ExitCode {
     println!("{} items at {}", items.len(), state.commit);
     let (began, mut left) = (Instant::now(), Vec::new());
     for item in &items {
-        if !args.again && state.result(&item.name).is_some_and(|e| e.error.is_none()) {
+        if !args.again && state.result(&item.name).is_some_and(ItemResult::passed) {
             continue;
         }
         if args.limit.is_some_and(|limit| began.elapsed() > limit) {
@@ -125,10 +125,10 @@ fn main() -> ExitCode {
     for line in state.publish(&names) {
         println!("{line}");
     }
-    let ended = items.iter().filter_map(|item| state.result(&item.name));
-    let (passed, failed): (Vec<_>, Vec<_>) = ended.partition(|ended| ended.error.is_none());
-    println!("{} passed, {} failed", passed.len(), failed.len());
-    if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let count = |of: fn(&ItemResult) -> bool| items.iter().filter(|i| state.result(&i.name).is_some_and(of)).count();
+    let (failed, skipped) = (count(|ended| ended.error.is_some()), count(|ended| ended.skipped.is_some()));
+    println!("{} passed, {failed} failed, {skipped} skipped", count(ItemResult::passed));
+    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Counts items by name prefix: "lesson/docker-17 12, matrix/processes 3".
@@ -155,5 +155,6 @@ fn run(item: &Item, state: &State) -> ItemResult {
         }
         first => (first, None),
     };
-    ItemResult { seconds: began.elapsed().as_secs_f64(), error, flaky }
+    let skipped = support::skip::take_reasons().filter(|_| error.is_none());
+    ItemResult { seconds: began.elapsed().as_secs_f64(), error, flaky, skipped }
 }

@@ -26,10 +26,20 @@ pub struct ItemResult {
     /// The first failure, if the retry passed.
     #[serde(default, rename = "unsteady")]
     pub flaky: Option<String>,
+    /// Why this machine can't run it.
+    #[serde(default)]
+    pub skipped: Option<String>,
 }
 
 impl ItemResult {
+    pub fn passed(&self) -> bool {
+        self.error.is_none() && self.skipped.is_none()
+    }
+
     pub fn summary(&self) -> String {
+        if let Some(why) = &self.skipped {
+            return format!("SKIPPED: {why}");
+        }
         match (&self.error, &self.flaky) {
             (Some(why), _) => format!("failed twice, after {:.1} s: {why}", self.seconds),
             (None, Some(why)) => {
@@ -113,10 +123,10 @@ impl State {
 
     fn page(&self, names: &[&str]) -> String {
         let count = |of: fn(&ItemResult) -> bool| names.iter().filter(|n| self.result(n).is_some_and(of)).count();
-        let (passed, failed) = (count(|e| e.error.is_none()), count(|e| e.error.is_some()));
+        let (passed, failed) = (count(ItemResult::passed), count(|e| e.error.is_some()));
         let mut page = format!(
             "# The extended suite\n\n\
-             Commit {}: {passed} of {} items passed, {failed} failed, {} not run.\n\n| item | result |\n|---|---|\n",
+             Commit {}: {passed} of {} items passed, {failed} failed, {} skipped or not run.\n\n| item | result |\n|---|---|\n",
             self.commit,
             names.len(),
             names.len() - passed - failed,

@@ -2,6 +2,7 @@
 
 mod images;
 mod maintenance;
+mod probe_script;
 mod reconnect;
 mod states;
 

@@ -1,4 +1,14 @@
-//! Tests that need real PostgreSQL, as processes and in containers: the library here, the program in `program`. `cargo test --test postgres NAME`.
+//! Tests that need real PostgreSQL, as processes and in containers: the library here, the program in `e2e`. `cargo test --test postgres NAME`.
+
+// Without libtest the compiler would drop the functions that have `#[test]` or `#[tokio::test]`. These lines make both names register them with
+// `runner`. `tokio` is then this crate, which re-exports the real one, so no module below may be named like one of Tokio's.
+#[macro_use]
+extern crate replab_test_attribute;
+extern crate self as tokio;
+extern crate tokio as real_tokio;
+#[allow(clippy::wildcard_imports, reason = "this crate stands in for Tokio")]
+use real_tokio::*;
+use replab_test_attribute::test;
 
 #[macro_use]
 #[path = "../support/mod.rs"]
@@ -25,8 +35,13 @@ mod process_runtime;
 mod reads;
 mod relay;
 mod rule;
+mod runner;
 mod settings;
 mod shortfall;
 mod slots;
 mod split_brain;
 mod writers;
+
+fn main() -> std::process::ExitCode {
+    runner::main()
+}

@@ -1,5 +1,4 @@
-//! The process runtime against the real `PostgreSQL` of this machine. Where there is none, the tests say that they
-//! skipped, unless `CI=true`: then they fail.
+//! The process runtime against the real `PostgreSQL` of this machine.
 
 mod ports;
 
@@ -72,14 +71,7 @@ impl Lab {
 }
 
 fn programs() -> Option<Programs> {
-    match Programs::find(None, None) {
-        Ok(programs) => Some(programs),
-        Err(error) if std::env::var("CI").is_ok_and(|ci| ci == "true") => panic!("no PostgreSQL to test with: {error}"),
-        Err(error) => {
-            eprintln!("SKIPPED, nothing was tested: {error}");
-            None
-        }
-    }
+    crate::support::pgserver::programs_or_skip().map(|_| Programs::find(None, None).expect("they are there"))
 }
 
 fn template() -> TemplateSpec {

@@ -60,12 +60,10 @@ async fn connect_to(relay: &Relay) -> TcpStream {
     wait_for("the helper's relay", async || TcpStream::connect(at).await.ok()).await
 }
 
-/// Helpers all start at the same port and normally have their own network, so only one runs at a time here.
-static HELPER: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-
 /// A relayed connection in a helper, and a second relay here that leads there through it.
-async fn sidecar_connection() -> (Relay, TcpStream, TcpStream, (Relay, Child, tokio::sync::MutexGuard<'static, ()>)) {
-    let turn = HELPER.lock().await;
+async fn sidecar_connection() -> (Relay, TcpStream, TcpStream, (Relay, Child, std::fs::File)) {
+    // Helpers all start at the same port and normally have their own network, so only one runs at a time here.
+    let turn = crate::support::env::lock("sidecar-port");
     // One that was just ended may have it for a moment longer.
     drop(wait_for("the helpers' port", async || TcpListener::bind(("0.0.0.0", 10_000)).await.ok()).await);
     let helper = RelayHelper::default();

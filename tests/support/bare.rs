@@ -3,6 +3,7 @@
 #![allow(dead_code, reason = "not each test program needs it")]
 
 use std::path::Path;
+use std::process::Command;
 
 /// Hides the engine and the programs, and `apt-get` where NO_APT is set; then runs the rest of its words. CACHE are options of a file
 /// system for the cache. In `$1`, a directory of the caller's, a
@@ -27,4 +28,10 @@ exec "$@""#;
 pub fn bare(here: &Path, words: &[&str]) -> Vec<String> {
     let here = here.to_string_lossy();
     ["unshare", "--mount", "sh", "-c", BARE, "sh", &here].iter().chain(words).map(|word| (*word).to_owned()).collect()
+}
+
+/// Whether a file system can be mounted here; if not, the test is skipped.
+pub fn may_mount() -> bool {
+    let may = Command::new("unshare").args(["--mount", "true"]).status().is_ok_and(|status| status.success());
+    super::skip::require(may, "needs root, for a mount namespace")
 }

@@ -4,7 +4,6 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Output, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::env::{Backend, TestEnv};
 use super::terminal::Terminal;
@@ -19,9 +18,6 @@ const UNTESTED: &str = "it needs control groups of the first kind";
 /// Seconds for one command on one engine, and what comes before it the first time: packages (the script gives their lists 45 s and them
 /// 150 s), unpacked, and an image.
 const LIMIT: &str = "480";
-
-/// Runs one engine at a time: lessons have deadlines, and concurrent engines would starve them.
-static ENGINE_LOCK: Mutex<()> = Mutex::new(());
 
 /// Where the packages and the engines' data are kept between runs.
 fn cache_dir() -> PathBuf {
@@ -52,9 +48,9 @@ pub fn in_terminal(engine: &str, env: &TestEnv, script: &str, size: (u16, u16)) 
     Terminal::start_program(env, &more, script_args(engine, script), size)
 }
 
-/// One engine after the other.
-pub fn lock() -> MutexGuard<'static, ()> {
-    ENGINE_LOCK.lock().unwrap_or_else(PoisonError::into_inner)
+/// Runs one engine at a time: lessons have deadlines, and concurrent engines would starve them.
+pub fn lock() -> std::fs::File {
+    super::env::lock("engines")
 }
 
 /// The script that brings this engine up, with what it shall run: `$0` is the program.
@@ -68,8 +64,7 @@ fn script_args(engine: &str, script: &str) -> Vec<String> {
     ["bash", &making, engine, "--image", IMAGE, "--", "bash", "-c", &script, program].map(str::to_owned).to_vec()
 }
 
-/// Runs a script on this engine: `$0` is the program. None after saying why it is skipped: the engine can't run here, which is a
-/// failure where `CI` is true, except for untested configurations.
+/// Runs a script on this engine: `$0` is the program. None after skipping the test, if the engine can't run here.
 pub fn run(engine: &str, script: &str) -> Option<Output> {
     if !Backend::Docker(18).is_available() {
         return None;
@@ -78,11 +73,16 @@ pub fn run(engine: &str, script: &str) -> Option<Output> {
     let _turn = lock();
     let output = on_engine(engine, &env, script, &[]).output().expect("timeout and bash");
     if let Some(why) = skip_reason(output.status, &String::from_utf8_lossy(&output.stderr)) {
-        assert!(why == UNTESTED || std::env::var("CI").as_deref() != Ok("true"), "{engine} can't be tested: {why}");
-        println!("skipped: {why}");
+        skip(&why);
         return None;
     }
     Some(output)
+}
+
+/// Skips a test for a reason from [`skip_reason`].
+pub fn skip(why: &str) {
+    let skip = if why == UNTESTED { super::skip::skip_even_on_ci } else { super::skip::skip };
+    skip(&format!("needs another engine: {why}"));
 }
 
 /// Why the engine can't run here, where that is so.

@@ -30,7 +30,7 @@ pub enum Backend {
 }
 
 impl Backend {
-    /// Whether the backend is available. Reports a skip if not, and fails if `CI` is true.
+    /// Whether the backend is available. If not, the test is skipped.
     pub fn is_available(self) -> bool {
         match self {
             Self::Process => super::pgserver::programs_or_skip().is_some(),
@@ -52,6 +52,22 @@ impl Backend {
 pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(future)
+}
+
+/// The variable that names [`run_dir`].
+pub const RUN_DIR: &str = "TEST_RUN_DIR";
+
+/// A directory that the tests of one run share. The runner removes it.
+pub fn run_dir() -> PathBuf {
+    std::env::var_os(RUN_DIR).expect("the runner started this test").into()
+}
+
+/// Waits until no other test has the lock of this name, and holds it until the file is dropped. A static mutex wouldn't do: each test has its
+/// own process.
+pub fn lock(name: &str) -> fs::File {
+    let file = fs::File::create(Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}.lock"))).unwrap();
+    file.lock().unwrap();
+    file
 }
 
 /// Directories for one test. The cache (templates) is shared by all tests of this build; what labs keep is not.

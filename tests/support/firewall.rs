@@ -1,5 +1,5 @@
 //! A firewall between one lab's containers and this host: new connections from its network are dropped. Needs root and
-//! iptables; without them a test says that it is skipped, and fails where `CI` is true.
+//! iptables; without them a test is skipped.
 
 #![allow(dead_code, reason = "one test program uses it")]
 
@@ -28,12 +28,7 @@ impl Firewall {
     /// Whether a firewall can be set up here.
     pub fn is_available() -> bool {
         let there = rustix::process::geteuid().is_root() && iptables("-I", "none-such") && iptables("-D", "none-such");
-        if !there {
-            let needed = std::env::var("CI").is_ok_and(|ci| ci == "true");
-            assert!(!needed, "can't be tested: no root, or no iptables");
-            println!("skipped: no root, or no iptables");
-        }
-        there
+        super::skip::require(there, "needs root and iptables")
     }
 
     /// Waits for the network of a starting lab and blocks it. To block it before it is used, reach the engine through a gated proxy and open the

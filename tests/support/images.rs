@@ -1,31 +1,24 @@
 #![allow(dead_code, reason = "each test program uses its part")]
 //! The engine and the images that tests use: built from Debian's packages when they aren't here. Without an engine a test
-//! says that it is skipped; where `CI` is true that is a failure.
+//! is skipped.
 
 use replab::runtime::docker::{self, Engine, Image, ImageChoice, why_image_cannot_be_built};
 
-/// The engine and the built image of this version, or None after saying why a test is skipped.
+use super::skip::skip;
+
+/// The engine and the built image of this version, or None after skipping the test.
 pub async fn engine_or_skip(major: u32) -> Option<(Engine, Image)> {
-    match engine_and_image(major).await {
-        Ok(backend) => Some(backend),
-        Err(why) if std::env::var("CI").is_ok_and(|ci| ci == "true") => panic!("can't be tested: {why}"),
-        Err(why) => {
-            println!("skipped: {why}");
-            None
-        }
-    }
+    engine_and_image(major).await.inspect_err(|why| skip(&format!("needs Docker: {why}"))).ok()
 }
 
-/// Whether an image can't be built here, where that may be: not on CI.
+/// Whether no image can be built here; the test is then skipped.
 pub fn no_builds() -> bool {
-    let Some(why) = why_image_cannot_be_built(&ImageChoice::default()) else { return false };
-    assert!(std::env::var("CI").as_deref() != Ok("true"), "can't be tested: {why}");
-    println!("skipped: {why}");
-    true
+    let why = why_image_cannot_be_built(&ImageChoice::default());
+    why.inspect(|why| skip(&format!("needs to build an image: {why}"))).is_some()
 }
 
 async fn engine_and_image(major: u32) -> Result<(Engine, Image), String> {
-    let summary = |e: replab::runtime::RuntimeError| format!("{e} ({})", e.hint.as_deref().unwrap_or("no hint"));
+    let summary = |e: replab::runtime::RuntimeError| e.to_string();
     let engine = Engine::connect().await.map_err(summary)?;
     let built = ImageChoice { explicit: Some(format!("replab/postgres:{major}")), major };
     if let Some(image) = docker::find_image(&engine, &built).await.map_err(summary)? {

@@ -11,6 +11,7 @@ pub mod images;
 pub mod lessons;
 pub mod models;
 pub mod pgserver;
+pub mod skip;
 #[macro_use]
 pub mod harness;
 pub mod engine_proxy;

@@ -1,8 +1,9 @@
 //! Private PostgreSQL servers for tests: made from the lab's own template, run as an unprivileged user, gone afterwards.
-//! Without the programs the tests are skipped with a message, and fail where `CI` is true.
+//! On a machine without PostgreSQL, replab fetches it first.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
+use std::ffi::OsString;
 use std::fs;
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener};
@@ -10,48 +11,67 @@ use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use replab::pg::conf::{self, PASSFILE, Upstream};
 use replab::pg::{Control, ControlError, Passwords, Secret, TemplateKey};
-use replab::runtime::{NodeFile, NodeJob, NodePath};
+use replab::runtime::process::{Programs, fetch};
+use replab::runtime::versions::VersionRequirement;
+use replab::runtime::{Dirs, NodeFile, NodeJob, NodePath};
 use tempfile::TempDir;
+
+use super::env::{lock, run_dir};
+use super::skip::require;
 
 /// How long a server may take to answer on a busy machine.
 pub const START: Duration = Duration::from_secs(20);
 
-/// Where the programs are: on PATH, or in the usual directories; the newest version wins.
+/// The programs that replab finds. Fetched ones are on the PATH of each test.
+static PROGRAMS: LazyLock<Option<Programs>> = LazyLock::new(|| Programs::find(None, None).ok());
+
+/// The directory of the programs.
 pub fn programs() -> Option<PathBuf> {
-    let on_path = std::env::var_os("PATH").into_iter().flat_map(|p| std::env::split_paths(&p).collect::<Vec<_>>());
-    let mut usual: Vec<PathBuf> = ["/usr/lib/postgresql", "/usr/local/pgsql", "/opt/postgresql"]
-        .iter()
-        .flat_map(|root| fs::read_dir(root).into_iter().flatten().flatten())
-        .flat_map(|entry| [entry.path().join("bin"), entry.path()])
-        .collect();
-    usual.sort();
-    let real = |dir: PathBuf| fs::canonicalize(dir.join("initdb")).ok()?.parent().map(Path::to_path_buf);
-    let complete = |dir: &PathBuf| ["postgres", "psql", "pg_ctl", "pg_rewind"].iter().all(|p| dir.join(p).is_file());
-    on_path.chain(usual.into_iter().rev()).filter_map(real).find(complete)
+    fs::canonicalize(PROGRAMS.as_ref()?.path("initdb")).ok()?.parent().map(Path::to_path_buf)
 }
 
-/// The programs, or None after saying so; a failure on CI.
+/// The same, or None after skipping the test.
 pub fn programs_or_skip() -> Option<PathBuf> {
     let found = programs();
-    if found.is_none() {
-        assert!(std::env::var("CI").as_deref() != Ok("true"), "no PostgreSQL programs on CI");
-        eprintln!("SKIPPED: no PostgreSQL programs (initdb, postgres) found");
-    }
+    require(found.is_some(), "needs PostgreSQL, which is not installed and was not fetched");
     found
 }
 
-/// The unprivileged user to run as: (uid, gid) of `postgres` when we are root.
+/// On a machine without PostgreSQL, lets replab fetch it into the target directory, once. Returns the variables by which tests find it.
+pub fn fetch_if_missing() -> Vec<(&'static str, OsString)> {
+    if PROGRAMS.is_some() {
+        return Vec::new();
+    }
+    // Not the tests' cache, which some of them clean.
+    let home = Path::new(env!("CARGO_TARGET_TMPDIR")).join("postgresql");
+    let dirs = Dirs { cache: home.join("cache/replab"), state: home.join("state/replab") };
+    let fetched = || fetch::find_downloaded_postgres(&dirs, VersionRequirement::default());
+    let found = fetched().or_else(|| {
+        let mut replab = Command::new(env!("CARGO_BIN_EXE_replab"));
+        replab.args(["run", "--fresh", "--standbys", "0", "--runtime", "process", "--", "true"]).stdin(Stdio::null());
+        // If it fails, it prints why.
+        replab.env("XDG_CACHE_HOME", home.join("cache")).env("XDG_STATE_HOME", home.join("state")).status().unwrap();
+        fetched()
+    });
+    let Some(found) = found else { return Vec::new() };
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let path = std::env::join_paths([found.dir().to_owned()].into_iter().chain(std::env::split_paths(&path))).unwrap();
+    found.environment().into_iter().chain([("PATH", path)]).collect()
+}
+
+/// The unprivileged user to run as: (uid, gid) of `postgres` or `nobody` when we are root.
 fn user() -> Option<(u32, u32)> {
     if !rustix::process::geteuid().is_root() {
         return None;
     }
     let passwd = fs::read_to_string("/etc/passwd").unwrap();
-    let line = passwd.lines().find(|l| l.starts_with("postgres:")).expect("root needs a user postgres to step down to");
+    let account = |name: &str| passwd.lines().find(|line| line.starts_with(name));
+    let line = account("postgres:").or_else(|| account("nobody:")).expect("root needs a user to step down to");
     let fields: Vec<&str> = line.split(':').collect();
     Some((fields[2].parse().unwrap(), fields[3].parse().unwrap()))
 }
@@ -59,6 +79,7 @@ fn user() -> Option<(u32, u32)> {
 fn command(program: &Path) -> Command {
     let mut command = Command::new(program);
     command.env_clear().env("PATH", "/usr/bin:/bin").env("LC_ALL", "C").current_dir("/");
+    command.envs(PROGRAMS.iter().flat_map(Programs::environment));
     if let Some((uid, gid)) = user() {
         command.uid(uid).gid(gid);
     }
@@ -88,33 +109,29 @@ pub fn free_port() -> u16 {
 pub struct Lab {
     dir: TempDir,
     bin: PathBuf,
-    _template: Arc<(TempDir, TemplateKey)>,
     pub key: TemplateKey,
     pub passwords: Passwords,
 }
 
 impl Lab {
-    /// Makes a template (once a test program) and a lab with new passwords; None when there is no PostgreSQL.
+    /// Makes a template (once a run) and a lab with new passwords; None when there is no PostgreSQL.
     pub fn new() -> Option<Self> {
-        // Weak: what a static holds is never dropped, and the directory would stay.
-        static TEMPLATE: Mutex<Weak<(TempDir, TemplateKey)>> = Mutex::new(Weak::new());
         let bin = programs_or_skip()?;
-        let template = {
-            let mut kept = TEMPLATE.lock().unwrap_or_else(PoisonError::into_inner);
-            kept.upgrade().unwrap_or_else(|| {
-                let made = Arc::new(make_template(&bin));
-                *kept = Arc::downgrade(&made);
-                made
-            })
-        };
+        let key = TemplateKey::load_or_create(&run_dir()).unwrap();
+        let template = run_dir().join("template");
+        {
+            let _turn = lock("template");
+            if !template.exists() {
+                fs::rename(make_template(&bin, &key).keep(), &template).unwrap();
+            }
+        }
         let dir = temp_dir();
         run({
             let mut cp = command(Path::new("cp"));
-            cp.arg("-a").arg(template.0.path().join("data")).arg(dir.path().join("template"));
+            cp.arg("-a").arg(template.join("data")).arg(dir.path().join("template"));
             cp
         });
-        let key = template.1.clone();
-        Some(Self { dir, bin, _template: template, key, passwords: Passwords::random().unwrap() })
+        Some(Self { dir, bin, key, passwords: Passwords::random().unwrap() })
     }
 
     fn node(&self, name: &str) -> PathBuf {
@@ -246,10 +263,9 @@ fn temp_dir() -> TempDir {
     dir
 }
 
-fn make_template(bin: &Path) -> (TempDir, TemplateKey) {
+fn make_template(bin: &Path, key: &TemplateKey) -> TempDir {
     let dir = temp_dir();
-    let key = TemplateKey::random().unwrap();
-    let template = conf::template_spec(&key, 0);
+    let template = conf::template_spec(key, 0);
     let data = dir.path().join("data");
     let mut initdb = command(&bin.join("initdb"));
     initdb.arg("-D").arg(&data).args(["-U", "postgres", "--auth=trust"]).args(&template.initdb);
@@ -272,7 +288,7 @@ fn make_template(bin: &Path) -> (TempDir, TemplateKey) {
     run(psql);
     ctl("stop");
     fs::write(data.join("pg_hba.conf"), &template.hba).unwrap();
-    (dir, key)
+    dir
 }
 
 /// A running server; killed when dropped.

@@ -39,17 +39,7 @@ const CONNECT_COMMAND: &str = "pg_isready -q -t 1";
 /// counts that: `OutRsts`, the 14th number of `Tcp:` in /proc/net/snmp (proc_net(5)). The container's own tries cause no resets. They come
 /// first: meanwhile this host learns which port to connect to. Whether a connection succeeds on this host would prove less: some engines
 /// forward ports with a program, others with the firewall, and another program may have the port.
-const WATCH: &str = "code=9 turn=0
-wait
-while [ $turn -lt 24 ] && [ $code != 10 ]; do
-    while read -r of _ _ _ _ _ _ _ _ _ _ _ _ _ resets _; do
-        case $of in Tcp:) sent=$resets ;; esac
-    done </proc/net/snmp
-    case $sent in '' | *[!0-9]*) code=9 ;; 0) code=11 ;; *) code=10 ;; esac
-    turn=$((turn + 1))
-    [ $code = 10 ] || sleep 0.05
-done
-exit $code";
+const WATCH: &str = include_str!("watch_resets.sh");
 /// Exit codes of `WATCH`: a connection came, or none did. Any other code: unknown.
 const EXIT_REACHED: i64 = 10;
 const EXIT_NOT_REACHED: i64 = 11;
@@ -258,8 +248,6 @@ pub(super) fn firewall_allow_command(bridge_is_on_host: bool) -> &'static str {
 #[cfg(test)]
 mod tests {
     use std::net::IpAddr;
-    #[cfg(target_os = "linux")]
-    use std::process::Command;
 
     use super::*;
     use crate::relay::Subnet;
@@ -287,30 +275,5 @@ mod tests {
                 "by name only where it is elsewhere"
             );
         }
-    }
-
-    /// Runs the watch script in its own network namespace, so that nothing else is counted, with the given command in the background.
-    #[cfg(target_os = "linux")]
-    fn watcher_exit_code(command: &str) -> Option<i32> {
-        let script = format!("ip link set lo up && {{ {command} & }}\n{WATCH}");
-        let ran = Command::new("unshare").args(["--user", "--map-root-user", "--net", "sh", "-c", &script]).status();
-        ran.ok().and_then(|status| status.code())
-    }
-
-    /// A connection to a closed port is detected, however it got there, and nothing is detected without one.
-    #[cfg(target_os = "linux")]
-    #[test]
-    fn watch_script_detects_refused_connections() {
-        let can = Command::new("unshare").args(["--user", "--map-root-user", "--net", "ip", "link"]).output();
-        if !can.is_ok_and(|output| output.status.success()) {
-            assert!(std::env::var("CI").as_deref() != Ok("true"), "no network of its own on CI");
-            eprintln!("skipped: can't create a network namespace");
-            return;
-        }
-        let connect = "bash -c ': </dev/tcp/127.0.0.1/5432'";
-        assert_eq!(watcher_exit_code(connect).map(i64::from), Some(EXIT_REACHED));
-        // Simulates a busy machine.
-        assert_eq!(watcher_exit_code(&format!("sleep 1.5; {connect}")).map(i64::from), Some(EXIT_REACHED));
-        assert_eq!(watcher_exit_code("true").map(i64::from), Some(EXIT_NOT_REACHED));
     }
 }

@@ -4,6 +4,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
 
 use super::{CliOutput, capture, in_order, no_engine, replab, short_lesson};
+use crate::support::bare::may_mount;
 use crate::support::env::{Backend, TestEnv};
 
 #[test]
@@ -146,14 +147,4 @@ fn low_resource_limits_are_reported() {
         in_order(&out.err, text);
         assert!(env.lab_dirs_are_empty());
     }
-}
-
-/// Whether a file system can be mounted here, which only root can; says so when not, and fails where `CI` is true.
-fn may_mount() -> bool {
-    let may = Command::new("unshare").args(["--mount", "true"]).status().is_ok_and(|status| status.success());
-    assert!(may || std::env::var("CI").as_deref() != Ok("true"), "nothing can be mounted on CI");
-    if !may {
-        eprintln!("skipped: nothing can be mounted (that needs root)");
-    }
-    may
 }

@@ -1,0 +1,44 @@
+//! Skipping what this machine can't run. The runner reports such a test as skipped instead of passed; with `CI=true` it fails.
+
+#![allow(dead_code, reason = "each test program uses another part")]
+
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
+/// Each test has a process of its own, so these are the reasons of one test.
+static REASONS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+/// Begins the runner's summary of skipped tests.
+pub const SUMMARY: &str = "SKIPPED, because this machine can't run them";
+
+/// Whether a skip is a failure.
+pub fn is_forbidden() -> bool {
+    std::env::var("CI").is_ok_and(|ci| ci == "true")
+}
+
+/// Marks the running test as skipped. It may still run its other parts, and fail there.
+#[track_caller]
+pub fn skip(why: &str) {
+    skip_even_on_ci(why);
+    assert!(!is_forbidden(), "can't be tested, and CI=true forbids skipping: {why}");
+}
+
+/// The same for a machine that the test was never meant for.
+pub fn skip_even_on_ci(why: &str) {
+    REASONS.lock().unwrap().insert(why.split_whitespace().collect::<Vec<_>>().join(" "));
+}
+
+/// Returns `is_met`, and skips the test if it is false.
+#[track_caller]
+pub fn require(is_met: bool, otherwise: &str) -> bool {
+    if !is_met {
+        skip(otherwise);
+    }
+    is_met
+}
+
+/// The reasons for skipping since the last call, on one line.
+pub fn take_reasons() -> Option<String> {
+    let reasons = Vec::from_iter(std::mem::take(&mut *REASONS.lock().unwrap()));
+    (!reasons.is_empty()).then(|| reasons.join("; "))
+}
