@@ -61,7 +61,10 @@ pub(super) fn draw_latency(buf: &mut Buffer, inner: Rect, model: Model, view: &V
     let (theme, plot) = (&view.theme, plot_area(inner, 7));
     let buckets = points_per_column(model, usize::from(plot.width));
     let top = buckets.iter().flatten().map(|p| p.oldest_us.max(p.p99_us.unwrap_or(0))).max().unwrap_or(0);
-    let most = (top.max(10_000) as f64).log10().ceil().min(DECADES.1);
+    let decades = ((top.max(10_000) as f64).log10().ceil().min(DECADES.1) - DECADES.0) as usize;
+    // Where not every power of ten has a line, the labels still are the same factor apart.
+    let step = decades.div_ceil(usize::from(plot.height).saturating_sub(1).max(1));
+    let most = DECADES.0 + decades.next_multiple_of(step) as f64;
     let share = |us: u64| ((us.max(1) as f64).log10() - DECADES.0).max(0.02) / (most - DECADES.0);
     let max = |points: &[&ChartPoint], f: fn(&ChartPoint) -> Option<u64>| points.iter().filter_map(|p| f(p)).max();
     let columns = forward_fill(&buckets, |points| ChartColumn {
@@ -72,10 +75,7 @@ pub(super) fn draw_latency(buf: &mut Buffer, inner: Rect, model: Model, view: &V
     let waited = columns.iter().any(|c| c.alarm > 0.0);
     widgets::line(buf, inner, latency_headline(model, inner.width, waited, theme));
     let mark = |power| ((f64::from(power) - DECADES.0) / (most - DECADES.0), decade_label(power));
-    // Where not every power of ten has a line, the labels still are the same factor apart.
-    let decades = (most - DECADES.0) as usize;
-    let step = (1..decades).find(|step| decades.is_multiple_of(*step) && decades / step < usize::from(plot.height));
-    let powers = (DECADES.0 as i32..=most as i32).rev().step_by(step.unwrap_or(decades));
+    let powers = (DECADES.0 as i32..=most as i32).rev().step_by(step);
     let marks: Vec<(f64, String)> = powers.map(mark).collect();
     draw_axes(buf, inner, plot, &marks, theme);
     draw_bars(buf, plot, &columns, theme);

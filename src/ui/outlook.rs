@@ -48,17 +48,17 @@ fn sentences(model: Model, theme: &Theme) -> Option<([String; 2], Style)> {
             let short = format!("a failover would promote {node}");
             (format!("{short}; no standby that answers has more WAL"), short, theme.warn)
         }
-        Takeover::By { node, missing_writes, missing_bytes } => {
-            // The writes of other programs aren't in the ledger.
+        Takeover::By { node, missing_writes, may_lack_more, missing_bytes } => {
             let (long, short, is_loss) = match missing_writes {
-                0 if model.shared.has_external_clients => {
+                0 if may_lack_more => {
                     let bytes = format!("{} of WAL", metrics::format_bytes(missing_bytes));
-                    (bytes.clone(), bytes, missing_bytes > 0)
+                    (bytes.clone(), bytes, true)
                 }
                 0 => ("no acknowledged write".to_owned(), "no write".to_owned(), false),
                 n => {
+                    let (word, sign) = if may_lack_more { ("over", ">") } else { ("about", "~") };
                     let count = |noun| metrics::plural(n as usize, noun);
-                    (format!("about {}", count("acknowledged write")), format!("~{}", count("write")), true)
+                    (format!("{word} {}", count("acknowledged write")), format!("{sign}{}", count("write")), true)
                 }
             };
             let style = if is_loss { theme.warn } else { theme.good };

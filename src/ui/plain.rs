@@ -71,8 +71,11 @@ const CONSOLE_FALLBACKS: &[(&str, &str)] = &[
 
 /// Replaces what the terminal can't show; what has no replacement becomes `?`.
 pub(super) fn glyphs(buf: &mut Buffer, glyphs: Glyphs) {
+    if glyphs == Glyphs::All {
+        return;
+    }
     for cell in &mut buf.content {
-        if cell.symbol().is_ascii() || glyphs == Glyphs::All {
+        if cell.symbol().is_ascii() {
             continue;
         }
         let first = cell.symbol().chars().next().unwrap_or(' ');

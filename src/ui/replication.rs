@@ -287,7 +287,8 @@ fn link_state_span(standby: &StandbyStatus, width: u16, theme: &Theme) -> Span<'
         LinkStatus::Connected(state) => Span::styled(state.word(), theme.info),
         LinkStatus::LastKnown { ms, .. } => {
             let heard = format!("heard {} ago", metrics::format_elapsed(*ms));
-            Span::styled(prose::first_fitting([format!("last {heard}")], width.into()).unwrap_or(heard), theme.warn)
+            let fitting = prose::first_fitting([format!("last {heard}"), heard], width.into());
+            Span::styled(fitting.unwrap_or_else(|| "silent".to_owned()), theme.warn)
         }
         LinkStatus::Disconnected => Span::styled("disconnected", theme.bad),
         LinkStatus::Forked => Span::styled("can't follow", theme.bad),

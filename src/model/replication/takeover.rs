@@ -13,6 +13,8 @@ pub enum Takeover {
         node: NodeName,
         /// Acknowledged writes of the lab's clients that it lacks: an estimate, see [`crate::model::work::acked_wal`].
         missing_writes: u64,
+        /// Whether it also lacks WAL with writes that weren't counted: those of an earlier primary, or of other programs.
+        may_lack_more: bool,
         /// Bytes of WAL that it lacks, by the primary's last sample.
         missing_bytes: u64,
     },
@@ -44,8 +46,10 @@ impl Model<'_> {
             ElectionResult::Elected { node, loss_risk } => {
                 let has = answers.iter().find(|answer| answer.node == node)?.wal;
                 let has_guaranteed = loss_risk.is_none() && rule.as_ref().is_some_and(SyncRule::is_on);
+                let is_counted = self.ledger.acked_wal.covers(has) && !self.shared.has_external_clients;
                 let missing_writes = self.ledger.acked_wal.writes_after(has, has_guaranteed);
-                Some(Takeover::By { node, missing_writes, missing_bytes: end.bytes_ahead_of(has) })
+                let may_lack_more = !is_counted && has < end;
+                Some(Takeover::By { node, missing_writes, may_lack_more, missing_bytes: end.bytes_ahead_of(has) })
             }
         }
     }

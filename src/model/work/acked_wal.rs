@@ -25,6 +25,9 @@ struct WalSpan {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AckedWal {
     spans: VecDeque<WalSpan>,
+    /// The primary's position at the first sample: nothing is known of earlier writes.
+    #[serde(default)]
+    start: Option<Lsn>,
     /// The primary's position at its last sample.
     end: Option<Lsn>,
     /// Writes acknowledged since then.
@@ -51,6 +54,7 @@ impl AckedWal {
     /// has the WAL up to `replicated`.
     pub fn record_sample(&mut self, end: Lsn, guaranteed: u64, replicated: Lsn) {
         let (start, acked) = (self.end.replace(end).unwrap_or(end), std::mem::take(&mut self.unplaced));
+        self.start.get_or_insert(end);
         if acked > 0 {
             self.spans.push_back(WalSpan { start, end, acked, guaranteed: guaranteed.min(acked) });
         }
@@ -65,6 +69,11 @@ impl AckedWal {
             next.acked += oldest.acked;
             next.guaranteed += oldest.guaranteed;
         }
+    }
+
+    /// Whether all writes after this position were counted.
+    pub fn covers(&self, position: Lsn) -> bool {
+        self.start.is_some_and(|start| start <= position)
     }
 
     /// About how many acknowledged writes a standby lacks that has the WAL up to `position`; without the guaranteed ones if it surely has those.

@@ -18,7 +18,11 @@ pub(in crate::ui) struct NextStep<'a> {
 }
 
 fn repair<'a>(key: char, verb: &'static str, node: &'a Node) -> NextStep<'a> {
-    NextStep { key: Key::Char(key), verb, node: Some(&node.name), repairs: true }
+    NextStep { node: Some(&node.name), ..repair_group(key, verb) }
+}
+
+fn repair_group<'a>(key: char, verb: &'static str) -> NextStep<'a> {
+    NextStep { key: Key::Char(key), verb, node: None, repairs: true }
 }
 
 /// The next steps, the most urgent first, each with another key. A lesson has its own.
@@ -31,10 +35,7 @@ pub(in crate::ui) fn next_steps(model: Model<'_>) -> Vec<NextStep<'_>> {
     }
     if has_failed(primary) {
         let can = check_admission(model, &HandoverCommand::Failover { allow_loss: false }.into()).is_ok();
-        return can
-            .then_some(NextStep { key: Key::Char('O'), verb: "failover", node: None, repairs: true })
-            .into_iter()
-            .collect();
+        return can.then_some(repair_group('O', "failover")).into_iter().collect();
     }
     if model.primary_may_change() {
         return Vec::new();
@@ -54,13 +55,19 @@ pub(in crate::ui) fn next_steps(model: Model<'_>) -> Vec<NextStep<'_>> {
             || (follows_replaced(node) && !model.can_follow(node, primary))
     };
     let rejoin = others().find(|n| !n.is_frozen() && has_left(n));
-    let repairs = [rival, repoint.map(|n| repair('F', "repoint", n)), rejoin.map(|n| repair('j', "rejoin", n))];
+    // Neither works across a cut.
+    let is_cut = |node: &&Node| model.is_link_cut(&node.name, &primary.name);
+    let heal = repoint.filter(is_cut).or(rejoin.filter(is_cut)).map(|_| repair_group('B', "heal all"));
+    let repoint = repoint.filter(|n| !is_cut(n)).map(|n| repair('F', "repoint", n));
+    let repairs = [rival, repoint, heal, rejoin.filter(|n| !is_cut(n)).map(|n| repair('j', "rejoin", n))];
     let mut steps: Vec<NextStep> = repairs.into_iter().flatten().collect();
     if steps.is_empty() {
         let standbys = || others().filter(|n| n.is_responding() && n.is_standby());
+        let is_healthy = |_: &&Node| model.faults().is_empty() && !model.has_blocked_commits();
         let paused = standbys().find(|n| n.paused_by_user).map(|n| repair('z', "resume", n));
-        steps
-            .extend(paused.or_else(|| standbys().next().map(|n| NextStep { repairs: false, ..repair('z', "lag", n) })));
+        steps.extend(paused.or_else(|| {
+            standbys().next().filter(is_healthy).map(|n| NextStep { repairs: false, ..repair('z', "lag", n) })
+        }));
     }
     steps
 }

@@ -51,8 +51,9 @@ pub(super) fn layout(tree: &NodeTree, area: Rect) -> Option<Vec<Rect>> {
         }
         let span = standbys.saturating_sub(1) * step + height;
         let tall = span.min(TALLEST);
-        // A primary without standbys has the space of its links.
-        let width = if standbys == 0 { right.min(left + gap) } else { left };
+        // A primary without standbys has the space of its links, unless it shares a border with a narrower box below.
+        let is_above_narrower = step < height && tree.child_indices(at + 1).next().is_some();
+        let width = if standbys == 0 && !is_above_narrower { right.min(left + gap) } else { left };
         Rect { x, y: y + (span - tall) / 2, width, height: tall }
     };
     Some(tree.branches.iter().enumerate().map(box_for).collect())

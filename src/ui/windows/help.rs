@@ -9,6 +9,7 @@ use crate::keys::Key;
 use crate::model::Model;
 use crate::model::commands::{CommandSpec, all_command_specs};
 use crate::ui::bindings::binding::KeyBinding;
+use crate::ui::bindings::next_steps::next_steps;
 use crate::ui::glossary::{self, Term};
 use crate::ui::past::{PAST, usable_keys};
 use crate::ui::theme::Theme;
@@ -78,8 +79,9 @@ impl HelpWindow {
                 };
                 return START_KEYS.map(entry).into();
             }
-            let why_not =
-                |row: &KeyBinding| if model.nodes.is_empty() { None } else { row.unavailable_reason(model, view) };
+            let steps = next_steps(model);
+            let works = |row: &KeyBinding| model.nodes.is_empty() || steps.iter().any(|s| row.keys.contains(&s.key));
+            let why_not = |row: &KeyBinding| if works(row) { None } else { row.unavailable_reason(model, view) };
             return self
                 .rows
                 .iter()

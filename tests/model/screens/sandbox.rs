@@ -4,6 +4,7 @@ use super::{both, command, flatten, picture, press, view};
 use crate::support::models::{self, name};
 use crate::support::simulated;
 use replab::keys::{Intent, Key};
+use replab::model::commands::Command;
 use replab::model::lab::messages::Msg;
 use replab::model::lessons::script::{HighlightTarget, ScreenPart, StepProgress};
 use replab::model::nodes::sample::{NodeState, Sample};
@@ -89,6 +90,8 @@ fn a_key_that_works_on_the_selected_node_stays_with_it() {
     assert!(line(&models::loaded(), "s2").contains("z lag s2"));
     assert!(line(&models::split_brain(), "s1").starts_with(" ↑↓ select p to kill "));
     assert!(line(&models::waiting_election(), "p").starts_with(" ↑↓ select s2 to start "));
+    let blocked = line(&models::frozen(), "p");
+    assert!(blocked.contains("c cancel") && blocked.contains("B heal all") && !blocked.contains("lag"), "{blocked}");
     assert!(command(&models::killed(), "p", 'p').unwrap().contains("O fails over"));
 }
 
@@ -101,6 +104,16 @@ fn a_standby_past_the_fork_is_rejoined_not_repointed() {
     s2.replayed = Some(Lsn(s2.wal.0 + 100));
     assert!(key_line(&lab, &view(), (80, 24)).starts_with(" j rejoin s2 "));
     assert_eq!(lab.first_group().lags()[0].behind, None);
+}
+
+#[test]
+fn a_cut_is_healed_before_a_rejoin() {
+    let mut lab = models::promoted();
+    let cut: Command = "cut p s1".parse().unwrap();
+    let (kind, which) = cut.link_fault().unwrap();
+    lab.shared.links.inject(which.directed_pairs(lab.groups[0].node_names()), kind);
+    let line = key_line(&lab, &view(), (80, 24));
+    assert!(line.starts_with(" B heal all ") && !line.contains("rejoin"), "{line}");
 }
 
 #[test]
@@ -150,6 +163,8 @@ fn outlook_names_the_successor_and_the_writes_that_it_lacks() {
     assert!(picture(&lab.model, &view(), (60, 18)).contains("If p died now: s2 takes over, lacks ~150 writes"));
     let none = "If p died now: s1 would take over; it lacks no acknowledged write";
     assert_shows(&written("", [40_000, 5_000]).model, &view(), &[none]);
+    // Writes that the lab hasn't counted are never called none.
+    assert_shows(&orphaned(), &view(), &["If s1 died now: s2 would take over; it lacks 3.9 kB of WAL"]);
     // What a synchronous standby lacks isn't acknowledged yet.
     let mut lab = written("FIRST 1 (s1)", [35_000, 5_000]);
     assert_shows(&lab.model, &view(), &[none]);
@@ -157,7 +172,7 @@ fn outlook_names_the_successor_and_the_writes_that_it_lacks() {
     assert_shows(&lab.model, &view(), &["If p died now: a failover would wait for s1"]);
     // Without the rule s2 is elected, and lacks what only s1 had confirmed.
     lab.observe("p", Sample { wal: Lsn(40_000), ..simulated::primary_with_rule("") });
-    let expected = Takeover::By { node: name("s2"), missing_writes: 350, missing_bytes: 35_000 };
+    let expected = Takeover::By { node: name("s2"), missing_writes: 350, may_lack_more: false, missing_bytes: 35_000 };
     assert_eq!(lab.model.first_group().takeover(), Some(expected));
 }
 
@@ -263,6 +278,20 @@ fn refusal_to_continue_goes_with_its_reason() {
     (script.at, script.progress) = (5, StepProgress::Reading(models::at(192.0)));
     view.sync_with_lesson(&lab);
     assert_eq!(view.toast, None);
+}
+
+#[test]
+fn latency_labels_are_the_same_factor_apart() {
+    const LABELS: [&str; 7] = ["100 s", "10 s", "1 s", "100 ms", "10 ms", "1 ms", "0.1 ms"];
+    let mut view = view();
+    view.focus_on(Panel::Latency);
+    for height in 24..60 {
+        let drawn = picture(&models::frozen(), &view, (100, height));
+        let label = |line: &str| Some(line.strip_prefix('┃')?.split_once('┤')?.0.trim().to_owned());
+        let at: Vec<usize> =
+            drawn.lines().filter_map(label).filter_map(|l| LABELS.iter().position(|x| *x == l)).collect();
+        assert!(at.len() > 1 && at.windows(2).all(|pair| pair[1] - pair[0] == at[1] - at[0]), "{drawn}");
+    }
 }
 
 #[test]
