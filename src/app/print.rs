@@ -59,8 +59,10 @@ pub fn print_or_exit(text: &str) -> Result<()> {
 /// Whether standard output is a pipe whose other end is closed.
 fn is_stdout_closed() -> bool {
     let stdout = io::stdout();
-    let mut fds = [PollFd::new(&stdout, PollFlags::empty())];
-    poll(&mut fds, Some(&Timespec::default())).is_ok() && fds[0].revents().contains(PollFlags::ERR)
+    // macOS reports nothing unless an event is asked for, and a closed pipe as a hangup.
+    let mut fds = [PollFd::new(&stdout, PollFlags::OUT)];
+    let closed = if cfg!(target_os = "linux") { PollFlags::ERR } else { PollFlags::HUP };
+    poll(&mut fds, Some(&Timespec::default())).is_ok() && fds[0].revents().contains(closed)
 }
 
 /// Prints data on standard output. A closed pipe is not an error.

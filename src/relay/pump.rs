@@ -44,6 +44,14 @@ pub(super) async fn copy_bidirectional(
     }
 }
 
+/// macOS refuses this once the other end has closed. That is no failure: the other direction may still have bytes to deliver.
+async fn close_for_writing(stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+    match stream.shutdown().await {
+        Err(error) if !cfg!(target_os = "linux") && error.kind() == io::ErrorKind::NotConnected => Ok(()),
+        done => done,
+    }
+}
+
 /// Dropping it removes its unanswered request from the waiting count.
 struct RelayedConnection<'a> {
     tracker: Mutex<MessageCounter>,
@@ -96,7 +104,7 @@ impl RelayedConnection<'_> {
                 biased;
                 // A cut takes priority: it hides that the other end is gone.
                 _ = faults.changed() => line.apply_changed_delay(own_lane(&faults.borrow()).slow),
-                _ = hung_up.changed() => return to.shutdown().await,
+                _ = hung_up.changed() => return close_for_writing(&mut to).await,
                 written = write_when_due(&mut to, &line), if !line.is_empty() => {
                     // The other direction detects the error itself, after delivering what is still in flight.
                     let Ok(count) = written else { return Ok(()) };
@@ -105,7 +113,7 @@ impl RelayedConnection<'_> {
                     }
                     if let Some(Segment::End(end)) = line.advance(count) {
                         end?;
-                        return to.shutdown().await;
+                        return close_for_writing(&mut to).await;
                     }
                 }
                 read = from.read(&mut chunk[..allowed.unwrap_or(0)]), if reads && allowed.is_ok() => match read {

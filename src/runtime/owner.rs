@@ -2,10 +2,12 @@
 //!
 //! Process ids are reused, so the start time and the kernel's boot id go with them. So does the PID namespace, because an
 //! id means nothing outside of it: a replab in a container may share the host's engine. Without `/proc` (systems other
-//! than Linux) only the id is known, and a lab counts as alive while a process has that id.
+//! than Linux) the start time isn't known, and a lab counts as alive while a process has that id, until the next boot.
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
+use std::sync::LazyLock;
 
 use rustix::process::{Pid, geteuid, test_kill_process};
 use rustix::system::uname;
@@ -62,7 +64,7 @@ pub fn is_alive(owner: &Owner) -> bool {
         return true;
     }
     if !cfg!(target_os = "linux") {
-        return process_exists(owner.pid);
+        return !is_known_to_differ(&owner.boot_id, &here) && process_exists(owner.pid);
     }
     if owner.boot_id != here {
         return false;
@@ -106,9 +108,24 @@ fn is_known_to_differ(theirs: &str, ours: &str) -> bool {
     !theirs.is_empty() && !ours.is_empty() && theirs != ours
 }
 
+/// A Mac's name changes with the network that it is on, so it doesn't identify the machine.
+static MAC_HARDWARE_ID: LazyLock<Option<String>> = LazyLock::new(|| {
+    let device = output_on_macos("/usr/sbin/ioreg", &["-rd1", "-c", "IOPlatformExpertDevice"])?;
+    device.lines().find(|line| line.contains("IOPlatformUUID")).map(str::to_owned)
+});
+static MAC_BOOT_ID: LazyLock<Option<String>> =
+    LazyLock::new(|| output_on_macos("/usr/sbin/sysctl", &["-n", "kern.bootsessionuuid"]));
+
+/// What a program of macOS prints; None on other systems, or if it fails.
+fn output_on_macos(program: &str, args: &[&str]) -> Option<String> {
+    let output = cfg!(target_os = "macos").then(|| Command::new(program).args(args).output())?.ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
 /// A hash of this machine's id (machine-id(5)), or else of its name: neither is for others to read.
 pub(super) fn hashed_machine_id() -> String {
     let id = fs::read_to_string("/etc/machine-id").ok().filter(|id| !id.trim().is_empty());
+    let id = id.or_else(|| MAC_HARDWARE_ID.clone());
     let id = id.unwrap_or_else(|| uname().nodename().to_string_lossy().into_owned());
     hex(&Sha256::digest(format!("replab {}", id.trim()))[..8])
 }
@@ -144,7 +161,8 @@ pub fn from_labels<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Option<Own
 
 /// The kernel's boot id; empty if the system has none.
 pub fn boot_id() -> String {
-    fs::read_to_string("/proc/sys/kernel/random/boot_id").map(|id| id.trim().to_owned()).unwrap_or_default()
+    let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok().or_else(|| MAC_BOOT_ID.clone());
+    id.unwrap_or_default().trim().to_owned()
 }
 
 fn pid_namespace() -> String {

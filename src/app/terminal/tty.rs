@@ -124,7 +124,12 @@ impl TtyShared {
                 Err(err) if err.kind() == io::ErrorKind::Interrupted => {}
                 Err(err) if err.kind() == io::ErrorKind::WouldBlock => {
                     drop(queue);
-                    let _ = poll(&mut [PollFd::new(&self.file, PollFlags::OUT)], Some(&RETRY_INTERVAL));
+                    let mut fds = [PollFd::new(&self.file, PollFlags::OUT)];
+                    let _ = poll(&mut fds, Some(&RETRY_INTERVAL));
+                    // macOS can't poll /dev/tty, and says so at once.
+                    if fds[0].revents().contains(PollFlags::NVAL) {
+                        thread::sleep(Duration::from_millis(5));
+                    }
                     queue = lock_ignoring_poison(&self.queue);
                 }
                 Err(err) => {

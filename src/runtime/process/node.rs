@@ -325,6 +325,7 @@ impl ProcessNode {
 
     /// Kills the server or job and waits until nothing uses the directories. The guard keeps it so.
     pub async fn kill_and_lock(&self) -> Result<tokio::sync::MutexGuard<'_, ()>> {
+        self.with_data_dir("end the server", tree::quit_to_release_resources).await?;
         self.kill().await?;
         let guard = self.gate.lock().await;
         self.kill().await?;

@@ -10,7 +10,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -18,6 +18,7 @@ use crate::runtime::dir_entry_paths;
 use crate::runtime::owner::ProcStat;
 
 const POLL: Duration = Duration::from_millis(1);
+const QUIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One process. Its start time distinguishes it from a later one with the same id.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,7 +92,9 @@ fn is_postgres_program(name: &str) -> bool {
 
 fn has_working_dir(pid: i32, data_dir: &Path) -> bool {
     if !cfg!(target_os = "linux") {
-        return read_postmaster_pid(data_dir).is_some_and(|lock| lock.pid == pid);
+        // A process that is younger than the lock file has only inherited the id. It may be the user's own server, after a reboot.
+        let is_its = |lock: LockFile| lock.pid == pid && start_from_ps(pid).is_some_and(|at| at <= lock.started + 2);
+        return read_postmaster_pid(data_dir).is_some_and(is_its);
     }
     let (Ok(there), Ok(here)) = (fs::metadata(format!("/proc/{pid}/cwd")), fs::metadata(data_dir)) else {
         return false;
@@ -120,6 +123,19 @@ fn list_processes_from_ps() -> Vec<Process> {
         (state != 'Z').then(|| Process { pid, stat: ProcStat { name, state, parent, ..ProcStat::default() } })
     };
     text.lines().filter_map(read).collect()
+}
+
+/// When a process started, in seconds since 1970. It may be a second late, or early by the time that `ps` takes.
+fn start_from_ps(pid: i32) -> Option<u64> {
+    let now = UNIX_EPOCH.elapsed().ok()?.as_secs();
+    let output = Command::new("ps").args(["-o", "etime=", "-p", &pid.to_string()]).output().ok()?;
+    now.checked_sub(parse_elapsed_seconds(&String::from_utf8_lossy(&output.stdout))?)
+}
+
+/// Parses `[[DAYS-]HOURS:]MINUTES:SECONDS`.
+fn parse_elapsed_seconds(text: &str) -> Option<u64> {
+    let parts = text.trim().rsplit([':', '-']).zip([1, 60, 3600, 86_400]);
+    parts.map(|(count, unit)| Some(count.parse::<u64>().ok()? * unit)).sum()
 }
 
 /// Stops every process in the directory, the postmaster first, so that it forks no new one. False if there is none, or if some didn't stop in time.
@@ -174,6 +190,23 @@ pub fn try_kill_all(data_dir: &Path, limit: Duration) -> bool {
     gone
 }
 
+/// Ends a server whose directory is about to go by an immediate shutdown, except on Linux. On macOS a killed server keeps its System V
+/// semaphores and its POSIX shared memory until a reboot, and nothing tells whose they are. A few hundred servers would use up the semaphores.
+pub fn quit_to_release_resources(data_dir: &Path) {
+    if cfg!(target_os = "linux") {
+        return;
+    }
+    let tree = processes_in_data_dir(data_dir);
+    let Some((postmaster, children)) = tree.split_first() else { return };
+    postmaster.try_signal(Signal::QUIT);
+    // They may be frozen.
+    for child in children {
+        child.try_signal(Signal::KILL);
+    }
+    postmaster.try_signal(Signal::CONT);
+    poll_until(QUIT_TIMEOUT, || processes_in_data_dir(data_dir).is_empty());
+}
+
 /// Tries until `done` or the time is up; the last try is always after the limit.
 fn poll_until(limit: Duration, mut done: impl FnMut() -> bool) -> bool {
     let deadline = Instant::now() + limit;
@@ -201,6 +234,8 @@ fn mapped_shared_memory_files(pid: i32) -> Vec<PathBuf> {
 pub struct LockFile {
     /// Line 1: the postmaster, or a single-user backend (negative in the file).
     pub pid: i32,
+    /// Line 3: when it started, in seconds since 1970.
+    started: u64,
     /// Line 6 has the listen address, and is written once the server listens.
     pub listens: bool,
     /// Line 7: key and id of its small System V shared memory segment.
@@ -216,6 +251,7 @@ pub fn read_postmaster_pid(data_dir: &Path) -> Option<LockFile> {
     let memory = lines.get(6).and_then(|line| line.split_whitespace().collect::<Vec<_>>().try_into().ok());
     Some(LockFile {
         pid: lines.first()?.trim().parse::<i32>().ok()?.abs(),
+        started: lines.get(2).and_then(|line| line.trim().parse().ok()).unwrap_or_default(),
         listens: lines.get(5).is_some_and(|address| !address.is_empty()),
         shared_memory: memory.map(|[key, id]: [&str; 2]| (key.to_owned(), id.to_owned())),
         status: lines.get(7).map(|line| line.trim().to_owned()).unwrap_or_default(),
@@ -284,6 +320,12 @@ mod tests {
         assert!(processes_in_data_dir(dir.path()).is_empty());
         assert!(try_kill_all(dir.path(), Duration::ZERO));
         assert!(!try_freeze_all(dir.path(), Duration::ZERO));
+    }
+
+    #[test]
+    fn elapsed_time_of_ps_is_read() {
+        let seconds = ["   00:07\n", "01:02:03", "2-00:00:01", ""].map(parse_elapsed_seconds);
+        assert_eq!(seconds, [Some(7), Some(3723), Some(172_801), None]);
     }
 
     #[test]
