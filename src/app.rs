@@ -166,7 +166,7 @@ async fn run(cli: Cli) -> Result<u8> {
         CliCommand::Check { files } => check::run(common, &files),
         CliCommand::Schema => print::print_json(&scenario::lesson_json_schema()).map(|()| exit::OK),
         CliCommand::List { recordings: true, .. } => list::list_recordings(common),
-        CliCommand::List { progress, .. } => list::list_lessons(common, progress),
+        CliCommand::List { progress, .. } => list::list_lessons(common, progress).await,
         CliCommand::Doctor => doctor::run(common).await,
         CliCommand::Clean(args) => clean::run(common, &args).await,
         CliCommand::Image { command: ImageCommand::Build } => doctor::build_image(common).await,
@@ -279,7 +279,9 @@ async fn open_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mode: &RunM
     let (mut ended, probes) = (signals::install_shutdown_handlers(), TaskTracker::new());
     let shown = async {
         let found = setup::find_runtime(common, spec.needs, &probes);
-        let (runtime, info) = signals::run_until_shutdown_join_probes(found, &mut ended, &probes).await?;
+        let found = signals::run_until_shutdown_join_probes(found, &mut ended, &probes).await;
+        let lesson = spec.script.as_ref().map(|script| script.name.as_str());
+        let (runtime, info) = found.map_err(|why| setup::offer_recording(why, lesson))?;
         // Boxed: the futures of a lab are nested too deeply for the compiler.
         Box::pin(Launch { common, mode, spec, info, ended }.run_on(runtime)).await
     };

@@ -2,6 +2,7 @@
 //!
 //! Outside of `runtime`, only this module, `cmd::clean` and `cmd::doctor` know which engines exist.
 
+use std::fmt;
 use std::io::{self, IsTerminal, Write};
 
 use color_eyre::eyre::{Result, WrapErr};
@@ -12,16 +13,19 @@ use crate::app::paths::xdg_base_dirs;
 use crate::app::print::print_message;
 use crate::cli::{GlobalOptions, RelaysChoice};
 use crate::pg::secret::TemplateKey;
+use crate::recording::shipped;
 use crate::runtime::docker::{self, DockerRuntime, Engine, Image, ImageChoice, RelayMode};
 use crate::runtime::process::fetch::{self, PackageClient};
 use crate::runtime::process::{ProcessRuntime, Programs, how_to_install};
-use crate::runtime::versions::VersionRequirement;
+use crate::runtime::versions::{SUPPORTED, VersionRequirement};
 use crate::runtime::{AnyRuntime, Dirs, ProgressSender, Provision, RuntimeError, install, owner};
 
 pub(super) mod capacity;
 mod requirements;
+mod version_gap;
 
 pub use requirements::{Requirements, RuntimeNeeds, validate_settings};
+pub use version_gap::VersionGap;
 
 /// What a lab needs to know of its runtime.
 #[derive(Debug)]
@@ -34,10 +38,48 @@ pub struct RuntimeInfo {
     pub key: TemplateKey,
 }
 
-/// No runtime was found: what was tried, one line each.
+/// No runtime was found.
 #[derive(Debug, thiserror::Error)]
-#[error("no usable Docker engine or PostgreSQL installation\n{}\n  without either: `replab replay 01` shows a recorded lesson", .0.join("\n"))]
-pub struct NoRuntimeError(pub Vec<String>);
+pub struct NoRuntimeError {
+    /// What was tried, one line each.
+    tried: Vec<String>,
+    /// The major version that the lab needs, if no such binaries can be had.
+    missing_major: Option<u32>,
+    /// The number of the lesson, if a recording of it ships with replab.
+    recording: Option<&'static str>,
+}
+
+impl NoRuntimeError {
+    fn new(tried: Vec<String>) -> Self {
+        Self { tried, missing_major: None, recording: None }
+    }
+}
+
+impl fmt::Display for NoRuntimeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.missing_major {
+            Some(major) => writeln!(f, "this lab needs PostgreSQL {major} or newer, and there is none here")?,
+            None => writeln!(f, "no usable Docker engine or PostgreSQL installation")?,
+        }
+        f.write_str(&self.tried.join("\n"))?;
+        match (self.recording, self.missing_major) {
+            (Some(number), _) => {
+                write!(f, "\n  without either: `replab replay {number}` shows this lesson's recording")
+            }
+            (None, Some(_)) => f.write_str("\n  `replab list` shows which lessons can be played here"),
+            (None, None) => f.write_str("\n  without either: `replab replay 01` shows a recorded lesson"),
+        }
+    }
+}
+
+/// Lets an error of [`find_runtime`] offer the recording of the lesson with this name, if one ships with replab.
+pub fn offer_recording(mut error: color_eyre::Report, lesson: Option<&str>) -> color_eyre::Report {
+    if let Some(error) = error.downcast_mut::<NoRuntimeError>() {
+        let recorded = shipped::SHIPPED.iter().find(|(name, _)| Some(*name) == lesson);
+        error.recording = recorded.and_then(|&(name, _)| name.split('-').next());
+    }
+    error
+}
 
 /// Finds the requested runtime. Its checks run as tasks of `proofs`, which a cancelled caller awaits so that nothing is left behind.
 pub async fn find_runtime(
@@ -47,45 +89,62 @@ pub async fn find_runtime(
 ) -> Result<(AnyRuntime, RuntimeInfo)> {
     let required = Requirements::from_options(common, needs)?;
     let dirs = xdg_base_dirs()?;
-    capacity::check_writable(&dirs).map_err(|why| NoRuntimeError(vec![describe_runtime_error("directories", &why)]))?;
+    capacity::check_writable(&dirs)
+        .map_err(|why| NoRuntimeError::new(vec![describe_runtime_error("directories", &why)]))?;
     let lab = owner::new_lab_id();
     let key = TemplateKey::load_or_create(&dirs.cache).wrap_err("can't store the template key")?;
     let info = |kind, source| RuntimeInfo { lab: lab.clone(), kind, source, key: key.clone() };
-    let mut tried = Vec::new();
+    let (mut tried, mut missing_major) = (Vec::new(), None);
     // Pulling or building an image takes a minute: try that last if local binaries are allowed too.
-    let mut lacks_image = false;
+    let mut engine_without_image = None;
+    // Why a Docker that is installed or configured isn't used. Without advice: the lab works, and `doctor` has the fixes.
+    let mut fallback_reason = None;
     if required.allows_docker() {
-        match try_docker(&required, &lab, !required.allows_process_runtime(), probes).await {
-            Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
-            Ok(None) => lacks_image = true,
-            Err(why) => tried.push(describe_runtime_error("docker", &why)),
+        match Engine::connect().await {
+            Ok(engine) => {
+                match try_docker(&required, &engine, &lab, !required.allows_process_runtime(), probes).await {
+                    Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
+                    Ok(None) => engine_without_image = Some(engine),
+                    Err(why) => {
+                        tried.push(describe_runtime_error("docker", &why));
+                        fallback_reason = Some(format!("not using Docker ({why})"));
+                    }
+                }
+            }
+            Err(why) => {
+                tried.push(describe_runtime_error("docker", &why));
+                fallback_reason = (!Engine::is_absent()).then(|| "Docker isn't reachable".to_owned());
+            }
         }
     }
     if required.allows_process_runtime() {
-        match find_or_fetch_programs(&required, &dirs, &lab).await {
+        let local = find_local_programs(&required, &dirs);
+        missing_major = needs.min_version.filter(|_| local.is_err() && common.postgres.is_none());
+        match async { fetch_if_necessary(local?, &required, &dirs, &lab).await }.await {
             Ok(programs) => {
                 let dir = programs.dir().display().to_string();
-                if let Some(first) = tried.first() {
-                    print_notice(common, &format!("{first}; using the programs in {dir}"));
+                if let Some(reason) = fallback_reason {
+                    print_notice(common, &format!("{reason}; using the programs in {dir}"));
                 }
                 match process_runtime(common, programs, &dirs, &lab).await {
                     Ok(runtime) => return Ok((runtime, info("process", dir))),
-                    Err(why) if lacks_image => tried.push(describe_runtime_error("process", &why)),
-                    Err(why) => return Err(NoRuntimeError(vec![describe_runtime_error("process", &why)]).into()),
+                    Err(why) if engine_without_image.is_some() => tried.push(describe_runtime_error("process", &why)),
+                    Err(why) => return Err(NoRuntimeError::new(vec![describe_runtime_error("process", &why)]).into()),
                 }
             }
             Err(why) => tried.push(describe_runtime_error("process", &why)),
         }
     }
-    if lacks_image {
-        match try_docker(&required, &lab, true, probes).await {
+    if let Some(engine) = engine_without_image {
+        match try_docker(&required, &engine, &lab, true, probes).await {
             Ok(Some((runtime, image))) => return Ok((runtime, info("docker", image))),
             Ok(None) => {}
             Err(why) => tried.insert(0, describe_runtime_error("docker", &why)),
         }
     }
-    tried.extend(needs.min_version.map(|least| format!("  the lesson needs PostgreSQL {least} or newer")));
-    Err(NoRuntimeError(tried).into())
+    let unmentioned_minimum = needs.min_version.filter(|_| missing_major.is_none());
+    tried.extend(unmentioned_minimum.map(|least| format!("  the lesson needs PostgreSQL {least} or newer")));
+    Err(NoRuntimeError { tried, missing_major, recording: None }.into())
 }
 
 /// PostgreSQL's programs of any version, for psql and pgbench.
@@ -99,8 +158,8 @@ pub fn client_programs() -> Option<Programs> {
 pub(super) enum LocalPrograms {
     /// Installed, or fetched earlier.
     Installed(Programs),
-    /// This client can fetch them.
-    Fetchable(PackageClient),
+    /// This client can fetch them, or can try: then `doubt` says why it may lack the version.
+    Fetchable { client: PackageClient, doubt: Option<String> },
 }
 
 /// Looks for suitable binaries without downloading anything.
@@ -113,34 +172,48 @@ pub(super) fn find_local_programs(required: &Requirements<'_>, dirs: &Dirs) -> R
     if let Some(programs) = fetch::find_downloaded_postgres(dirs, wanted) {
         return Ok(LocalPrograms::Installed(programs));
     }
-    let client = PackageClient::find().filter(|_| !required.common.no_fetch && wanted.accepts_any_supported_version());
-    let hint = || format!("{}, or name the directory with --pg-bin", how_to_install(wanted));
-    client.map(LocalPrograms::Fetchable).ok_or_else(|| not_found.with_hint(hint()))
+    let Some(client) = PackageClient::find().filter(|_| wanted.accepts_any_of(SUPPORTED)) else {
+        return Err(not_found.with_hint(format!("{}, or name the directory with --pg-bin", how_to_install(wanted))));
+    };
+    match client.check_offer_with_doubt(wanted) {
+        Ok(doubt) if !required.common.no_fetch => Ok(LocalPrograms::Fetchable { client, doubt }),
+        Ok(_) => {
+            let install = install::postgres_install_command(wanted.exact.or(wanted.minimum));
+            let install = install.map_or(String::new(), |command| format!("{command}, "));
+            Err(not_found.with_hint(format!("{install}omit --no-fetch, or name the directory with --pg-bin")))
+        }
+        Err(lacking) => {
+            Err(RuntimeError { what: not_found.what, why: format!("{}; {}", not_found.why, lacking.why), ..lacking })
+        }
+    }
 }
 
-/// Like [`find_local_programs`], but fetches them if necessary.
-async fn find_or_fetch_programs(required: &Requirements<'_>, dirs: &Dirs, lab: &str) -> Result<Programs, RuntimeError> {
+async fn fetch_if_necessary(
+    local: LocalPrograms,
+    required: &Requirements<'_>,
+    dirs: &Dirs,
+    lab: &str,
+) -> Result<Programs, RuntimeError> {
     let (common, wanted) = (required.common, required.version_requirement());
-    let client = match find_local_programs(required, dirs)? {
+    let (client, doubt) = match local {
         LocalPrograms::Installed(programs) => return Ok(programs),
-        LocalPrograms::Fetchable(client) => client,
+        LocalPrograms::Fetchable { client, doubt } => (client, doubt),
     };
-    let size = client.download_size_mb();
     if client.installs_system_wide() {
-        let question = format!("No PostgreSQL here. Let {} install it for this machine ({size} MB)?", client.name);
+        let question = format!("No {wanted} here. Let {} install it for this machine?", client.name);
         if confirm(question).await != Some(true) {
             let refused = RuntimeError::new("find PostgreSQL", "none is installed, and installation was not confirmed");
             return Err(RuntimeError { hint: install::postgres_install_command(None), ..refused });
         }
     } else {
-        let dir = dirs.cache.display();
-        print_notice(common, &format!("no PostgreSQL here: {} fetches it into {dir} ({size} MB, once)", client.name));
+        let (name, dir, size) = (client.name, dirs.cache.display(), client.installed_size_mb());
+        print_notice(common, &format!("no {wanted} here: {name} fetches it into {dir} (once; about {size} MB stay)"));
     }
     let owner = owner::this_process_as_owner(lab.to_owned());
     fetch::download_postgres(&client, dirs, &owner, wanted, &progress_printer(common)).await.map_err(|mut why| {
         why.hint.get_or_insert_with(|| match install::postgres_install_command(wanted.exact.or(wanted.minimum)) {
             Some(command) => format!("try again, or: {command}"),
-            None => "try again".to_owned(),
+            None => doubt.filter(|_| wanted.exact.is_some()).unwrap_or_else(|| "try again".to_owned()),
         });
         why
     })
@@ -149,13 +222,14 @@ async fn find_or_fetch_programs(required: &Requirements<'_>, dirs: &Dirs, lab: &
 /// A Docker runtime that passed its checks, and its image's name. None: there is no local image, and `may_get` is false.
 async fn try_docker(
     required: &Requirements<'_>,
+    engine: &Engine,
     lab: &str,
     may_fetch: bool,
     probes: &TaskTracker,
 ) -> Result<Option<(AnyRuntime, String)>, RuntimeError> {
-    let Some((engine, image)) = connect_and_obtain_image(required, may_fetch, probes).await? else { return Ok(None) };
+    let Some(image) = obtain_image(required, engine, may_fetch, probes).await? else { return Ok(None) };
     let (source, links) = (image.name.clone(), required.needs.links);
-    let runtime = Box::new(docker_runtime(required.common, lab.to_owned(), engine, image));
+    let runtime = Box::new(docker_runtime(required.common, lab.to_owned(), engine.clone(), image));
     let destroy = async |runtime: Box<DockerRuntime>| {
         if let Err(error) = runtime.destroy_all().await {
             tracing::warn!(%error, "replab clean removes what is left");
@@ -188,7 +262,7 @@ async fn process_runtime(
     dirs: &Dirs,
     lab: &str,
 ) -> Result<AnyRuntime, RuntimeError> {
-    if let Some(warning) = programs.untested_version_warning() {
+    for warning in programs.untested_version_warning().into_iter().chain(fetch::missing_time_zones_warning(&programs)) {
         print_notice(common, warning);
     }
     capacity::raise_and_check_rlimits(true)?;
@@ -216,25 +290,25 @@ fn print_notice(common: &GlobalOptions, text: &str) {
     }
 }
 
-/// A reachable engine, and an image: a local one, else pulled, else built. None: the image isn't here, and `may_get` is false.
-async fn connect_and_obtain_image(
+/// An image: a local one, else pulled, else built. None: the image isn't here, and `may_get` is false.
+async fn obtain_image(
     required: &Requirements<'_>,
+    engine: &Engine,
     may_fetch: bool,
     probes: &TaskTracker,
-) -> Result<Option<(Engine, Image)>, RuntimeError> {
+) -> Result<Option<Image>, RuntimeError> {
     let common = required.common;
     capacity::raise_and_check_rlimits(false)?;
-    let engine = Engine::connect().await?;
     if let Some(root) = engine.local_storage_dir().await {
         capacity::check_disk_space(&root, common.disk_floor)?;
     }
-    let image = match required.local_image(&engine).await? {
+    let image = match required.local_image(engine).await? {
         Some(image) => image,
         None if !may_fetch => return Ok(None),
         None => {
             let choice = required.image_choice();
             required.check_may_fetch(&choice)?;
-            required.validate_image(pull_or_build_image(common, &engine, &choice).await?)?
+            required.validate_image(pull_or_build_image(common, engine, &choice).await?)?
         }
     };
     if let Some(warning) = &image.warning {
@@ -242,7 +316,7 @@ async fn connect_and_obtain_image(
     }
     if required.needs.freezer
         && engine.may_be_unable_to_pause().await
-        && let Some(why) = why_freezing_unsupported(&engine, &image, probes).await?
+        && let Some(why) = why_freezing_unsupported(engine, &image, probes).await?
     {
         let refusal = RuntimeError::new("play a lesson that freezes nodes", docker::cannot_freeze_message(&why));
         return Err(refusal.with_hint("play it as processes: --runtime process"));
@@ -254,7 +328,7 @@ async fn connect_and_obtain_image(
         let why = format!("this engine can't limit a container's CPU time: {why}");
         return Err(RuntimeError::new(what, why).with_hint(hint));
     }
-    Ok(Some((engine, image)))
+    Ok(Some(image))
 }
 
 /// Why containers of this image can't be frozen, if so. Runs as a task of `proofs`, which a cancelled caller awaits.

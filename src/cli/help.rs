@@ -18,7 +18,7 @@ const LAB: OptionSets = &[SELECT, START, SCREEN, OUTPUT, SESSION, &["read-only"]
 
 /// The headings of `replab --help`, their subcommands, and the global options that affect each subcommand.
 const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
-    ("Learn", &[("play", LAB), ("list", &[&["json"]]), ("replay", &[SCREEN, OUTPUT])]),
+    ("Learn", &[("play", LAB), ("list", &[SELECT, &["no-fetch", "json"]]), ("replay", &[SCREEN, OUTPUT])]),
     (
         "Experiment",
         &[
@@ -79,6 +79,7 @@ fn effective_options(matches: &ArgMatches) -> Option<(&str, OptionSets)> {
     let found: (&str, OptionSets) = match (name, args.subcommand_name()) {
         ("run", _) if args.get_flag("fresh") => ("run --fresh", *listed),
         ("run", _) => ("run without --fresh", &[&["quiet"]]),
+        ("list", _) if args.get_flag("recordings") || args.get_flag("progress") => (name, &[&["json"]]),
         ("image", Some("build")) => ("image build", &[&["image", "postgres", "quiet"]]),
         ("image", _) => ("image list", &[&["json"]]),
         _ => (name, *listed),

@@ -1,10 +1,13 @@
 //! Which versions of PostgreSQL a lab works with.
 
+use std::fmt;
 use std::ops::RangeInclusive;
 
 /// The versions that the lab's SQL and settings support. Tested are 17, 18 and 19 (a release candidate) in
 /// containers and, as processes, the version that the machine has (15 on Debian 12). No test runs 16.
 pub const SUPPORTED: RangeInclusive<u32> = 15..=19;
+/// The versions that conda-forge and Homebrew are known to have.
+pub const FETCHABLE: RangeInclusive<u32> = 15..=18;
 
 /// The versions that the user accepts; all by default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,9 +30,20 @@ impl VersionRequirement {
         self.exact.is_none_or(|exact| major == exact) && self.minimum.is_none_or(|minimum| major >= minimum)
     }
 
-    /// Whether any version that replab supports is accepted.
-    pub fn accepts_any_supported_version(self) -> bool {
-        SUPPORTED.clone().any(|major| self.accepts(major))
+    /// Whether any of these major versions is accepted.
+    pub fn accepts_any_of(self, mut majors: RangeInclusive<u32>) -> bool {
+        majors.any(|major| self.accepts(major))
+    }
+}
+
+/// "PostgreSQL", "PostgreSQL 17" or "PostgreSQL 16 or newer".
+impl fmt::Display for VersionRequirement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.exact, self.minimum) {
+            (Some(major), _) => write!(f, "PostgreSQL {major}"),
+            (None, Some(major)) => write!(f, "PostgreSQL {major} or newer"),
+            (None, None) => f.write_str("PostgreSQL"),
+        }
     }
 }
 

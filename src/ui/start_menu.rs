@@ -50,6 +50,8 @@ pub struct MenuEntry {
     pub minutes: Option<u32>,
     /// Whether it was done before.
     pub done: bool,
+    /// The major version of PostgreSQL that a lesson needs, if this machine can't get it.
+    pub missing_major: Option<u32>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -175,7 +177,8 @@ enum MenuRow<'a> {
 }
 
 fn group_heading(menu: &StartMenu, group: &str) -> String {
-    let lessons = || menu.entries.iter().filter(|e| e.group == group && matches!(e.target, MenuTarget::Lesson(_)));
+    let is_lesson = |e: &MenuEntry| matches!(e.target, MenuTarget::Lesson(_)) || e.missing_major.is_some();
+    let lessons = || menu.entries.iter().filter(|e| e.group == group && is_lesson(e));
     match (lessons().filter(|e| e.done).count(), lessons().count()) {
         (0, _) => group.to_owned(),
         (done, all) => format!("{group}: {done} of {all} played"),
@@ -228,12 +231,15 @@ fn draw_entries(buf: &mut Buffer, area: Rect, menu: &StartMenu, theme: &Theme) {
 
 fn draw_entry(buf: &mut Buffer, line: Rect, entry: &MenuEntry, selected: bool, theme: &Theme) {
     let number = entry.number.map(|n| format!("{n:>2}")).unwrap_or_default();
-    let minutes = entry.minutes.map(|n| format!("{n} min")).unwrap_or_default();
+    let (remark, style) = match entry.missing_major {
+        Some(major) => (format!("PG {major}+"), theme.warn),
+        None => (entry.minutes.map(|n| format!("{n} min")).unwrap_or_default(), theme.dim),
+    };
     let cells = [
         Cell::new(1, if entry.done { "✔" } else { " " }, theme.good),
         Cell::right_aligned(2, &number, theme.dim),
         Cell::new(line.width.saturating_sub(BELOW as u16 + 15).min(LONGEST), &entry.title, Style::new()),
-        Cell::right_aligned(6, &minutes, theme.dim),
+        Cell::right_aligned(6, &remark, style),
     ];
     widgets::draw_list_row(buf, line, selected, &cells, theme);
 }

@@ -1,5 +1,7 @@
 //! A machine without Docker and PostgreSQL: its package client fetches PostgreSQL, and lessons play. In a mount namespace that hides both.
 
+mod offers;
+
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Output, Stdio};

@@ -12,6 +12,7 @@ mod exam;
 mod export;
 mod fetch;
 mod masters;
+mod options_and_limits;
 mod pty;
 mod reachability;
 mod readme;

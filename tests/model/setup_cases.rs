@@ -62,7 +62,10 @@ fn large_foreign_file_is_refused_by_its_header() {
     let dir = tempdir().unwrap();
     // Sparse, and twice the memory limit.
     fs::File::create(dir.path().join("large.bin")).unwrap().set_len(8 << 30).unwrap();
-    for args in ["replay large.bin --headless", "export large.bin --cast -"] {
+    // The same after a first line of JSON.
+    fs::write(dir.path().join("large.json"), "{\"a\": 1}\n").unwrap();
+    fs::File::options().write(true).open(dir.path().join("large.json")).unwrap().set_len(8 << 30).unwrap();
+    for args in ["replay large.bin --headless", "export large.bin --cast -", "replay large.json --headless"] {
         let script = format!("ulimit -v 4194304; exec \"$0\" {args}");
         let (code, _, err) =
             run_in(dir.path(), Command::new("sh").args(["-c", &script, REPLAB]).env("TOKIO_WORKER_THREADS", "2"));

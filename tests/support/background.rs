@@ -4,7 +4,7 @@
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::PathBuf;
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -20,7 +20,11 @@ pub struct BackgroundLab {
 impl BackgroundLab {
     /// `replab up --headless` with these options, once its nodes are up.
     pub fn start(env: &TestEnv, options: &[&str]) -> Self {
-        let mut command = env.replab(&[&["up", "--headless"], options].concat());
+        Self::spawn(env, &mut env.replab(&[&["up", "--headless"], options].concat()))
+    }
+
+    /// The same for a command that becomes `replab up --headless`.
+    pub fn spawn(env: &TestEnv, command: &mut Command) -> Self {
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap());
         let mut line = String::new();

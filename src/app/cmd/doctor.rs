@@ -5,16 +5,19 @@ use serde::Serialize;
 use tokio_util::task::TaskTracker;
 
 use super::clean::{filter_orphaned, find_leftovers};
+use super::list::parse_shipped_lessons;
 use crate::app::print::{print, print_json};
 use crate::app::setup::{
-    LocalPrograms, Requirements, RuntimeNeeds, aborted_check_error, capacity, docker_runtime, find_local_programs,
-    progress_printer, why_freezing_unsupported,
+    LocalPrograms, Requirements, RuntimeNeeds, VersionGap, aborted_check_error, capacity, docker_runtime,
+    find_local_programs, progress_printer, why_freezing_unsupported,
 };
 use crate::app::{paths, signals};
 use crate::cli::{GlobalOptions, exit};
 use crate::model::escape_control_chars;
 use crate::runtime::docker::{self, Engine, Image};
-use crate::runtime::{Leftover, Provision as _, RuntimeError, free_bytes, owner, versions};
+use crate::runtime::process::fetch::missing_time_zones_warning;
+use crate::runtime::{Dirs, Leftover, Provision as _, RuntimeError, free_bytes, owner, versions};
+use crate::scenario::Scenario;
 
 #[derive(Debug, Serialize)]
 struct DoctorCheck {
@@ -66,14 +69,13 @@ async fn check_all(common: &GlobalOptions, probes: &TaskTracker) -> Result<u8> {
         checks.extend(run_image_checks(&required, engine, probes).await);
     }
     let dirs = paths::xdg_base_dirs()?;
-    let programs = find_local_programs(&required, &dirs).map(|here| match here {
-        LocalPrograms::Installed(p) => {
-            let warning = p.untested_version_warning().map_or(String::new(), |warning| format!(" ({warning})"));
-            format!("PostgreSQL {} in {}{warning}", p.version(), p.dir().display())
-        }
-        LocalPrograms::Fetchable(client) => format!("none; {} fetches them for the first lab", client.name),
-    });
-    checks.extend([DoctorCheck::from_result("programs", programs), terminal_check()]);
+    checks.extend(run_programs_checks(&required, &dirs));
+    let lessons = parse_shipped_lessons()?;
+    if let Some(gap) = VersionGap::find(common, engine.as_ref().ok(), &lessons).await {
+        let found = format!("{}: {}", gap.summary(&lessons), gap.numbers_by_version(&lessons));
+        checks.push(DoctorCheck::failed("lessons", found, Some(gap.hint)));
+    }
+    checks.push(terminal_check());
     for (what, path, variable) in [("cache", &dirs.cache, "XDG_CACHE_HOME"), ("state", &dirs.state, "XDG_STATE_HOME")] {
         let written = capacity::check_dir_writable(path, variable);
         checks.push(DoctorCheck::from_result(what, written.map(|()| format!("{} (writable)", path.display()))));
@@ -99,6 +101,31 @@ async fn check_all(common: &GlobalOptions, probes: &TaskTracker) -> Result<u8> {
     let has_runtime = (required.allows_docker() && usable("docker engine") && usable("image") && usable("ports"))
         || (required.allows_process_runtime() && usable("programs"));
     Ok(if has_runtime && usable("cache") && usable("state") { exit::OK } else { exit::ENGINE })
+}
+
+/// Looks for PostgreSQL's binaries, or for a package client that has them.
+fn run_programs_checks(required: &Requirements<'_>, dirs: &Dirs) -> Vec<DoctorCheck> {
+    let what = "programs";
+    let check = match find_local_programs(required, dirs) {
+        Ok(LocalPrograms::Installed(p)) => {
+            let warning = p.untested_version_warning().map_or(String::new(), |warning| format!(" ({warning})"));
+            let found = format!("PostgreSQL {} in {}{warning}", p.version(), p.dir().display());
+            let zones = missing_time_zones_warning(&p).map(|why| DoctorCheck::failed("time zones", why.into(), None));
+            return [DoctorCheck::passed(what, found)].into_iter().chain(zones).collect();
+        }
+        Ok(LocalPrograms::Fetchable { client, doubt: None }) => {
+            DoctorCheck::passed(what, format!("none; {} fetches them for the first lab", client.name))
+        }
+        Ok(LocalPrograms::Fetchable { doubt: Some(doubt), .. }) => {
+            let found = format!("none; the first lab tries to fetch them, but {doubt}");
+            match required.common.postgres {
+                Some(_) => DoctorCheck::failed(what, found, Some("omit --postgres, or use Docker".to_owned())),
+                None => DoctorCheck::passed(what, found),
+            }
+        }
+        Err(why) => DoctorCheck::from_result(what, Err(why)),
+    };
+    vec![check]
 }
 
 /// Looks for the image, and tests containers started from it.
@@ -189,12 +216,20 @@ pub struct RuntimePreview {
     pub usable: bool,
 }
 
-/// Returns the runtime preview, and what `replab clean` would remove.
-pub async fn survey_runtime_and_leftovers(common: &GlobalOptions) -> Result<(RuntimePreview, Vec<Leftover>)> {
+/// Returns the runtime preview, which of these lessons lack their PostgreSQL version, and what `replab clean` would remove.
+pub async fn survey_machine(
+    common: &GlobalOptions,
+    lessons: &[Scenario],
+) -> Result<(RuntimePreview, Option<VersionGap>, Vec<Leftover>)> {
     let engine = Engine::connect().await;
-    let (found, preview) = tokio::join!(find_leftovers(engine.as_ref().ok()), preview_runtime(common, &engine));
+    let reachable = engine.as_ref().ok();
+    let (found, preview, gap) = tokio::join!(
+        find_leftovers(reachable),
+        preview_runtime(common, &engine),
+        VersionGap::find(common, reachable, lessons)
+    );
     let left = filter_orphaned(&found?).into_iter().cloned().collect();
-    Ok((preview?, left))
+    Ok((preview?, gap, left))
 }
 
 async fn preview_runtime(common: &GlobalOptions, engine: &Result<Engine, RuntimeError>) -> Result<RuntimePreview> {
@@ -231,10 +266,14 @@ fn describe_missing_image(required: &Requirements<'_>) -> String {
 fn preview_process_runtime(required: &Requirements<'_>, docker_error: Option<RuntimeError>) -> Result<RuntimePreview> {
     let (machine, more) = match find_local_programs(required, &paths::xdg_base_dirs()?) {
         Ok(LocalPrograms::Installed(found)) => (format!("processes, {}", found.dir().display()), None),
-        Ok(LocalPrograms::Fetchable(client)) => (format!("processes ({} fetches PostgreSQL first)", client.name), None),
+        Ok(LocalPrograms::Fetchable { client, .. }) => {
+            (format!("processes ({} fetches PostgreSQL first)", client.name), None)
+        }
         Err(why) => (NO_RUNTIME.to_owned(), Some(why)),
     };
     let usable = more.is_none();
+    // Processes are the normal way on a machine without Docker.
+    let docker_error = docker_error.filter(|_| !(usable && Engine::is_absent()));
     Ok(RuntimePreview { machine, problems: docker_error.into_iter().chain(more).collect(), usable })
 }
 

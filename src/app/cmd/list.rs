@@ -5,6 +5,7 @@ use serde_json::json;
 
 use crate::app::cmd::doctor;
 use crate::app::print::{print, print_json, print_message};
+use crate::app::setup::VersionGap;
 use crate::app::{paths, progress, recorder};
 use crate::cli::{GlobalOptions, exit};
 use crate::model::basics::text::{capitalize, escape_keeping_newlines};
@@ -14,7 +15,7 @@ use crate::recording::{Header, shipped};
 use crate::scenario::{self, Diagnostics, Scenario};
 use crate::ui::start_menu::{MenuEntry, MenuTarget, StartMenu};
 
-fn parse_shipped_lessons() -> Result<Vec<Scenario>, Diagnostics> {
+pub(super) fn parse_shipped_lessons() -> Result<Vec<Scenario>, Diagnostics> {
     scenario::SHIPPED.iter().map(|(name, text)| scenario::parse(name, text)).collect()
 }
 
@@ -61,8 +62,8 @@ pub fn list_recordings(common: &GlobalOptions) -> Result<u8> {
     Ok(exit::OK)
 }
 
-/// `replab list`: the lessons, and which of them were completed.
-pub fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result<u8> {
+/// `replab list`: the lessons, which of them were completed, and which need a newer PostgreSQL.
+pub async fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result<u8> {
     let lessons = parse_shipped_lessons()?;
     let (saved, warning) = progress::saved_progress_and_warning();
     if let Some(warning) = warning {
@@ -70,11 +71,14 @@ pub fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result<u8> {
     }
     let done = |l: &Scenario| saved.lessons.get(&l.script.name);
     let is_recorded = |l: &Scenario| shipped::find_shipped_recording(&l.script.name).is_some();
+    let gap = if only_progress && !common.json { None } else { VersionGap::connect_and_find(common, &lessons).await };
+    let missing_major = |l: &Scenario| gap.as_ref()?.missing_major(l);
     if common.json {
         let row = |l: &Scenario| {
             json!({
                 "name": l.script.name, "title": l.script.title, "summary": l.script.summary, "level": l.level,
                 "minutes": l.minutes, "progress": done(l), "recorded": is_recorded(l),
+                "missing_postgres": missing_major(l),
             })
         };
         print_json(&lessons.iter().map(row).collect::<Vec<_>>())?;
@@ -88,17 +92,38 @@ pub fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result<u8> {
             let done = done(l).map_or(String::new(), |lesson| format!("  ✔ {}", lesson.summary()));
             let recorded = if is_recorded(l) { format!("  [recorded: replab replay {number}]") } else { String::new() };
             let minutes = l.minutes.map_or(String::new(), |n| format!(", {n} min"));
-            format!("{number}  {}{minutes}{done}{recorded}\n    {}\n", l.script.title, l.script.summary)
+            let needs = missing_major(l).map_or(String::new(), |major| format!("  [needs PostgreSQL {major}]"));
+            format!("{number}  {}{minutes}{done}{needs}{recorded}\n    {}\n", l.script.title, l.script.summary)
         };
         for part in lessons.chunk_by(|a, b| a.level == b.level) {
             print(&format!("{}\n{}\n", part[0].level, part.iter().map(row).collect::<String>()))?;
+        }
+        if let Some(gap) = &gap {
+            print(&format!("{}: {}\n", gap.summary(&lessons), gap.hint))?;
         }
     }
     Ok(exit::OK)
 }
 
 fn menu_entry(target: MenuTarget, group: &str, title: String, line: String) -> MenuEntry {
-    MenuEntry { target, group: group.to_owned(), number: None, title, line, minutes: None, done: false }
+    let group = group.to_owned();
+    MenuEntry { target, group, number: None, title, line, minutes: None, done: false, missing_major: None }
+}
+
+/// A lesson whose PostgreSQL version can't be had says so, and opens its recording if it has one.
+fn lesson_entry(lesson: &Scenario, gap: Option<&VersionGap>) -> MenuEntry {
+    let Script { name, title, summary, .. } = &lesson.script;
+    let (mut target, mut line) = (MenuTarget::Lesson(name.clone()), summary.clone());
+    let missing_major = gap.and_then(|gap| gap.missing_major(lesson));
+    if let Some(major) = missing_major {
+        line += &format!(" Needs PostgreSQL {major} or newer.");
+        if shipped::find_shipped_recording(name).is_some() {
+            target = MenuTarget::Recording(name.clone());
+            line += " Enter shows its recording.";
+        }
+    }
+    let entry = menu_entry(target, &capitalize(&lesson.level), title.clone(), line);
+    MenuEntry { number: name[..2].parse().ok(), minutes: lesson.minutes, missing_major, ..entry }
 }
 
 fn user_recording_entries() -> impl Iterator<Item = MenuEntry> {
@@ -127,15 +152,15 @@ pub fn recordings_menu() -> StartMenu {
 
 /// The start menu: sandbox, course, leftovers and recordings, which come first if no lab can run. `news`: the result of the previous selection.
 pub async fn build_start_menu(common: &GlobalOptions, notices: Vec<(Tone, String)>) -> Result<StartMenu> {
-    let (forecast, leftovers) = doctor::survey_runtime_and_leftovers(common).await?;
+    let lessons = parse_shipped_lessons()?;
+    let (forecast, gap, leftovers) = doctor::survey_machine(common, &lessons).await?;
     let group = if forecast.usable { "" } else { "With Docker or PostgreSQL" };
     let line = "A primary and two standbys, to watch, change and break as you like.";
     let mut entries = vec![menu_entry(MenuTarget::Sandbox, group, "Sandbox".to_owned(), line.to_owned())];
     let (saved, warning) = progress::saved_progress_and_warning();
-    for Scenario { script, level, minutes, .. } in parse_shipped_lessons()? {
-        let (number, done) = (script.name[..2].parse().ok(), saved.lessons.contains_key(&script.name));
-        let lesson = menu_entry(MenuTarget::Lesson(script.name), &capitalize(&level), script.title, script.summary);
-        entries.push(MenuEntry { number, minutes, done, ..lesson });
+    for lesson in &lessons {
+        let done = saved.lessons.contains_key(&lesson.script.name);
+        entries.push(MenuEntry { done, ..lesson_entry(lesson, gap.as_ref()) });
     }
     let recordings = user_recording_entries().chain(shipped_recording_entries());
     if forecast.usable {
@@ -149,15 +174,20 @@ pub async fn build_start_menu(common: &GlobalOptions, notices: Vec<(Tone, String
         let names: Vec<&str> = leftovers.iter().map(|l| l.name.as_str()).take(3).collect();
         entries.push(menu_entry(MenuTarget::Leftovers, "Leftovers", title, names.join(", ")));
     }
-    let problems = forecast.problems.into_iter().map(|why| format!("{why}; replab doctor says more"));
-    let notes =
-        if notices.is_empty() { problems.chain(warning).map(|text| (Tone::Warn, text)).collect() } else { notices };
+    let problems = forecast.problems.iter().map(|why| {
+        let prefix = if forecast.usable { "Docker isn't used" } else { &format!("Can't {}", why.what) };
+        format!("{prefix}: {}; replab doctor says more", why.why)
+    });
+    let gap = gap.map(|gap| format!("{}: {}", gap.summary(&lessons), gap.hint));
+    let warnings = problems.chain(gap).chain(warning).map(|text| (Tone::Warn, text));
+    let notes = if notices.is_empty() { warnings.collect() } else { notices };
     Ok(StartMenu { entries, notes, machine: forecast.machine, ..StartMenu::default() })
 }
 
-/// The first lesson that was not played yet, as the first entry.
+/// The first lesson that was not played yet and can be, as the first entry.
 fn first_unplayed_lesson(entries: &[MenuEntry]) -> Option<MenuEntry> {
-    let next = entries.iter().find(|entry| matches!(entry.target, MenuTarget::Lesson(_)) && !entry.done)?;
+    let mut lessons = entries.iter().filter(|entry| matches!(entry.target, MenuTarget::Lesson(_)));
+    let next = lessons.find(|entry| !entry.done && entry.missing_major.is_none())?;
     let title = format!("Lesson {}: {}", next.number.unwrap_or_default(), next.title);
     Some(MenuEntry { group: String::new(), number: None, title, ..next.clone() })
 }

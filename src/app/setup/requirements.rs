@@ -49,18 +49,18 @@ impl<'a> Requirements<'a> {
         }
         if let Some(named) = common.postgres {
             versions::check_major_with_warning(named)
-                .map_err(|why| NoRuntimeError(vec![format!("  --postgres {named}: {why}")]))?;
+                .map_err(|why| NoRuntimeError::new(vec![format!("  --postgres {named}: {why}")]))?;
             if let Some(min_version) = needs.min_version.filter(|min_version| named < *min_version) {
                 let why = format!(
                     "  --postgres {named}: the lesson needs PostgreSQL {min_version} or newer; ask for --postgres {min_version}"
                 );
-                return Err(NoRuntimeError(vec![why]).into());
+                return Err(NoRuntimeError::new(vec![why]).into());
             }
         }
         let required = Self { common, needs };
         if needs.cpu_limits && !required.allows_docker() {
             let why = "  process: the lesson limits each server's CPU time, which needs containers; omit --runtime and --pg-bin";
-            return Err(NoRuntimeError(vec![why.to_owned()]).into());
+            return Err(NoRuntimeError::new(vec![why.to_owned()]).into());
         }
         Ok(required)
     }

@@ -17,6 +17,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use rustix::process::{Resource, getrlimit};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -134,10 +135,12 @@ fn listen(at: SocketAddr) -> io::Result<TcpListener> {
 }
 
 async fn accept_connections(listener: TcpListener, site: Arc<Site>) {
+    // Under a low hard limit, the lab keeps half of the file descriptors.
+    let half = getrlimit(Resource::Nofile).current.map_or(usize::MAX, |files| (files / 2) as usize);
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
-            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
+            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS.min(half) => match accepted {
                 Ok((stream, from)) => drop(connections.spawn(serve_connection(stream, from.ip(), Arc::clone(&site)))),
                 // Out of file descriptors, most likely.
                 Err(_) => sleep(Duration::from_millis(50)).await,

@@ -35,13 +35,15 @@ impl Engine {
         Self::connect_to_host(host::configured_engine_host()?).await
     }
 
-    /// Like `connect`, but None if there is no Docker: no setting names an engine, and the usual socket doesn't exist.
+    /// Whether there is no Docker: no setting names an engine, and the usual socket doesn't exist.
+    pub fn is_absent() -> bool {
+        let is_usual = |host| host == EngineHost::Socket(PathBuf::from(DEFAULT_SOCKET));
+        host::configured_engine_host().is_ok_and(is_usual) && !Path::new(DEFAULT_SOCKET).exists()
+    }
+
+    /// Like `connect`, but None if there is no Docker.
     pub async fn connect_if_any() -> Result<Option<Self>> {
-        let host = host::configured_engine_host()?;
-        if host == EngineHost::Socket(PathBuf::from(DEFAULT_SOCKET)) && !Path::new(DEFAULT_SOCKET).exists() {
-            return Ok(None);
-        }
-        Self::connect_to_host(host).await.map(Some)
+        if Self::is_absent() { Ok(None) } else { Self::connect().await.map(Some) }
     }
 
     /// Connects to the engine behind this socket.

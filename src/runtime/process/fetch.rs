@@ -4,8 +4,10 @@
 //! Each installation is a directory of its own. While unfinished it has a `lab.json`, by which `clean` finds what a
 //! killed replab left. When complete it has a `programs.json` instead, and only then it is used.
 
+use std::collections::HashSet;
 use std::fs::{self, File, TryLockError};
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::process::Command;
@@ -14,15 +16,16 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
-use super::copy::size_of;
 use super::directories::{self, LAB_FILE, LabFile};
 use super::os_user::OsUser;
 use super::{ProcessErrorContext, Programs, runtime_error};
 use crate::runtime::versions::VersionRequirement;
 use crate::runtime::{Dirs, Leftover, Owner, ProgressSender, Result, dir_entry_paths, free_bytes};
 
+mod apt;
 mod clients;
 
+pub use apt::missing_time_zones_warning;
 pub use clients::PackageClient;
 
 const OPERATION: &str = "fetch PostgreSQL";
@@ -85,21 +88,38 @@ pub async fn download_postgres(
     let bin =
         await_reporting_dir_size(&pending.dir, progress, client.download_postgres(&held_lock, &pending.dir, wanted))
             .await?;
-    pending.verify_and_register(client, &bin, wanted)
+    let programs = pending.verify_and_register(client, &bin, wanted)?;
+    drop(progress.send(format!("fetched PostgreSQL {}: it takes {} MB", programs.version(), size_mb(&pending.dir))));
+    Ok(programs)
 }
 
-/// Waits for the client, and reports meanwhile how much is on the disk.
+/// Waits for the client, and reports meanwhile how the directory grows.
 async fn await_reporting_dir_size<T>(dir: &Path, progress: &ProgressSender, work: impl Future<Output = T>) -> T {
-    let mut work = pin!(work);
+    let (mut work, mut reported) = (pin!(work), 0);
     loop {
         if let Ok(done) = timeout(REPORT_INTERVAL, &mut work).await {
             return done;
         }
-        // Fails now and then, because files come and go while they are counted.
-        if let Ok(size) = size_of(dir) {
-            drop(progress.send(format!("fetching PostgreSQL: {} MB are on the disk", size.bytes / 1_000_000)));
+        let size = size_mb(dir);
+        if size > reported {
+            reported = size;
+            drop(progress.send(format!("fetching PostgreSQL: {size} MB so far, with temporary files")));
         }
     }
+}
+
+/// Megabytes in the files below a directory. Clients link files from their cache, so hard links count once.
+fn size_mb(dir: &Path) -> u64 {
+    let (mut paths, mut inodes, mut bytes) = (vec![dir.to_owned()], HashSet::new(), 0);
+    while let Some(path) = paths.pop() {
+        match fs::symlink_metadata(&path) {
+            Ok(meta) if meta.is_dir() => paths.extend(dir_entry_paths(&path)),
+            Ok(meta) if inodes.insert(meta.ino()) => bytes += meta.len(),
+            // Files come and go while they are counted.
+            _ => {}
+        }
+    }
+    bytes / 1_000_000
 }
 
 /// An unfinished installation; dropping it removes it.

@@ -150,29 +150,20 @@ fn postgres_not_found_error(
     search_notes: &[String],
     pg_bin_was_given: bool,
 ) -> RuntimeError {
-    let version = match wanted {
-        VersionRequirement { exact: Some(major), .. } => format!(" {major}"),
-        VersionRequirement { minimum: Some(major), .. } => format!(" {major} or newer"),
-        VersionRequirement { .. } => String::new(),
-    };
     let searched = if search_notes.is_empty() {
         "PATH and the usual directories of distributions hold none".to_owned()
     } else {
         format!("looked at {}", search_notes.join("; "))
     };
     let hint = "name the directory that holds `postgres` and `initdb`, e.g. --pg-bin /usr/lib/postgresql/17/bin";
-    RuntimeError {
-        what: format!("find PostgreSQL{version}"),
-        why: searched,
-        hint: pg_bin_was_given.then(|| hint.to_owned()),
-    }
+    RuntimeError { what: format!("find {wanted}"), why: searched, hint: pg_bin_was_given.then(|| hint.to_owned()) }
 }
 
 /// The command that installs PostgreSQL here, or another way to get it. Asks the package manager, which is slow.
 pub fn how_to_install(wanted: VersionRequirement) -> String {
     if let Some(command) = install::postgres_install_command(wanted.exact.or(wanted.minimum)) {
         command
-    } else if wanted.accepts_any_supported_version() {
+    } else if wanted.accepts_any_of(versions::FETCHABLE) {
         "install micromamba: replab lets it fetch PostgreSQL".to_owned()
     } else {
         "ask for another version: --postgres 18".to_owned()

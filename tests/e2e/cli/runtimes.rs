@@ -99,7 +99,7 @@ fn runtimes_are_tried_in_order() {
     in_order(&out.err, &["pulling it", "docker: ", "process: ", "ask for another version: --postgres 18"]);
     if let Some(env) = TestEnv::on(Backend::Process) {
         let (runtime, err) = selected_runtime(&env, &[], &[("DOCKER_HOST", "unix:///nonexistent")]);
-        in_order(&err, &["docker: ", "using the programs in"]);
+        in_order(&err, &["Docker isn't reachable", "using the programs in"]);
         assert_eq!(runtime, "process");
     }
     if let Some(env) = TestEnv::on(Backend::Docker(18)) {

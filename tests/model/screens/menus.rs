@@ -128,6 +128,7 @@ fn menu() -> StartMenu {
         line: line.into(),
         minutes: number.map(|n| n + 5),
         done: number == Some(1),
+        missing_major: None,
     };
     StartMenu {
         entries: vec![

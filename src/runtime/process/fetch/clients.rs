@@ -9,15 +9,14 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::time::timeout;
 
-use super::OPERATION;
+use super::{OPERATION, apt};
 use crate::model::POSTGRES;
 use crate::runtime::process::{ProcessErrorContext, Programs, directories, run_blocking, runtime_error};
-use crate::runtime::versions::{self, VersionRequirement};
+use crate::runtime::versions::{FETCHABLE, VersionRequirement};
 use crate::runtime::{Result, install};
 
 /// A client that takes longer probably has no network.
 const TIMEOUT: Duration = Duration::from_mins(10);
-const NEWER_VERSION_HINT: &str = "install micromamba, which has later versions, or use Docker";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PackageClientKind {
@@ -63,13 +62,23 @@ impl PackageClient {
         self.kind == PackageClientKind::Brew
     }
 
-    /// Size of the download in megabytes.
-    pub fn download_size_mb(&self) -> u32 {
-        match self.kind {
-            PackageClientKind::Conda | PackageClientKind::Pixi => 40,
-            PackageClientKind::Apt => 30,
-            PackageClientKind::Brew => 60,
+    /// Roughly how many megabytes a fetched installation takes.
+    pub fn installed_size_mb(&self) -> u32 {
+        if self.kind == PackageClientKind::Apt { 60 } else { 160 }
+    }
+
+    /// Checks without the network whether it has a wanted version: an error if not, and the reason for doubt if only a fetch can tell.
+    pub fn check_offer_with_doubt(&self, wanted: VersionRequirement) -> Result<Option<String>> {
+        if self.kind != PackageClientKind::Apt {
+            let (name, oldest, newest) = (self.name, FETCHABLE.start(), FETCHABLE.end());
+            let doubt = format!("{name} is only known to have PostgreSQL {oldest} to {newest}");
+            return Ok((!wanted.accepts_any_of(FETCHABLE)).then_some(doubt));
         }
+        let majors = apt::offered_majors();
+        if majors.is_empty() {
+            return Ok(Some("apt-get has no package lists that tell its version".to_owned()));
+        }
+        apt::require_one_of(majors, wanted).map(|()| None)
     }
 
     /// Fetches PostgreSQL into this directory, and returns the subdirectory with the programs. `lock` is the client's standard input.
@@ -82,7 +91,7 @@ impl PackageClient {
         match self.kind {
             PackageClientKind::Conda => fetch_with_conda(self, lock, dir, wanted).await,
             PackageClientKind::Pixi => fetch_with_pixi(self, lock, dir, wanted).await,
-            PackageClientKind::Apt => fetch_with_apt(self, lock, dir, wanted).await,
+            PackageClientKind::Apt => apt::fetch(self, lock, dir, wanted).await,
             PackageClientKind::Brew => Err(runtime_error(OPERATION, "Homebrew can't install into replab's directory")),
         }
     }
@@ -101,7 +110,7 @@ impl PackageClient {
     }
 
     /// With messages in English, and files that the servers' user can read.
-    fn command(&self) -> Command {
+    pub(super) fn command(&self) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", "umask 022; exec \"$@\"", "sh"]).arg(&self.program).env("LC_ALL", "C");
         command
@@ -114,7 +123,7 @@ fn major_version_to_request(wanted: VersionRequirement) -> u32 {
 }
 
 /// Runs the client to its end and returns its output. Dropping this ends the client too.
-async fn run(mut command: Command, client: &PackageClient, lock: &File) -> Result<String> {
+pub(super) async fn run(mut command: Command, client: &PackageClient, lock: &File) -> Result<String> {
     command.stdin(lock.try_clone().failed(OPERATION)?).process_group(0);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let child = tokio::process::Command::from(command).kill_on_drop(true).spawn().failed(OPERATION)?;
@@ -180,7 +189,16 @@ async fn fetch_with_conda(
     ]);
     // MAMBA_ROOT_PREFIX is left alone: the user's mirrors and certificates may be configured there.
     command.env("CONDA_PKGS_DIRS", &packages).env("CONDA_REGISTER_ENVS", "false");
-    run(command, client, lock).await?;
+    command.env("XDG_CACHE_HOME", packages.join(".cache"));
+    // conda creates that file all the same, and leaves it empty.
+    let register = etcetera::home_dir().ok().map(|home| home.join(".conda/environments.txt"));
+    let new_register = register.filter(|file| !file.exists());
+    let installed = run(command, client, lock).await;
+    if let Some(file) = new_register.filter(|file| file.metadata().is_ok_and(|file| file.len() == 0)) {
+        drop(fs::remove_file(&file));
+        drop(file.parent().map(fs::remove_dir));
+    }
+    installed?;
     remove_cache(packages).await?;
     Ok("pg/bin".into())
 }
@@ -219,93 +237,9 @@ async fn remove_cache(dir: PathBuf) -> Result<()> {
     Ok(())
 }
 
-/// Unpacks the packages of this system's own release. apt gets its own state and cache directories, so nothing of the system changes.
-async fn fetch_with_apt(
-    client: &PackageClient,
-    lock: &File,
-    dir: &Path,
-    wanted: VersionRequirement,
-) -> Result<PathBuf> {
-    let work = dir.join("apt");
-    let (archives, root) = (work.join("archives"), dir.join("pg"));
-    for part in ["state/lists/partial", "cache/archives/partial", "archives"] {
-        fs::create_dir_all(work.join(part)).failed(OPERATION)?;
-    }
-    fs::create_dir_all(&root).failed(OPERATION)?;
-    let apt = |words: &[&str]| {
-        let mut command = client.command();
-        command.arg("-o").arg(format!("Dir::State={}", work.join("state").display()));
-        command.arg("-o").arg(format!("Dir::Cache={}", work.join("cache").display()));
-        command.args(["-o", "Dir::State::status=/var/lib/dpkg/status", "-o", "Debug::NoLocking=1"]);
-        command.args(["-o", "APT::Sandbox::User=root", "-o", "APT::Update::Error-Mode=any"]);
-        command.args(words).current_dir(&archives);
-        command
-    };
-    // One broken source fails the update, but the other lists are kept. Its error matters only if they don't offer PostgreSQL.
-    let updated = run(apt(&["update"]), client, lock).await;
-    let package = wanted.exact.map_or_else(|| "postgresql".to_owned(), |major| format!("postgresql-{major}"));
-    let plan = run(apt(&["--simulate", "--no-install-recommends", "install", &package]), client, lock).await;
-    let Some(major) = plan.as_deref().ok().and_then(planned_postgres_major) else {
-        updated.and(plan)?;
-        return Err(
-            runtime_error(OPERATION, "apt-get offers none that isn't installed already").with_hint(NEWER_VERSION_HINT)
-        );
-    };
-    versions::check_major_with_warning(major)
-        .map_err(|why| runtime_error(OPERATION, format!("this release's {why}")).with_hint(NEWER_VERSION_HINT))?;
-    if !wanted.accepts(major) {
-        let newer = || format!("{} or newer", wanted.minimum.unwrap_or(major));
-        let needed = wanted.exact.map_or_else(newer, |exact| exact.to_string());
-        let why = format!("this release has PostgreSQL {major}, and {needed} is needed");
-        return Err(runtime_error(OPERATION, why).with_hint(NEWER_VERSION_HINT));
-    }
-    // As if nothing were installed: the sources may no longer have an installed package's version.
-    let mut download = apt(&["-o", "Dir::State::status=/dev/null", "download"]);
-    download
-        .args([format!("postgresql-{major}"), format!("postgresql-client-{major}")])
-        .args(missing_library_packages(&plan?));
-    run(download, client, lock).await?;
-    for package in fs::read_dir(&archives).failed(OPERATION)?.flatten() {
-        let mut unpack = Command::new("dpkg-deb");
-        unpack.arg("--extract").arg(package.path()).arg(&root);
-        run(unpack, client, lock).await?;
-    }
-    directories::remove_tree(&work).failed(OPERATION)?;
-    Ok(Path::new("pg/usr/lib/postgresql").join(major.to_string()).join("bin"))
-}
-
-/// The packages in a simulated installation: `Inst libpq5 (15.18 Debian:12 [amd64])`.
-fn planned_packages(apt_simulation: &str) -> impl Iterator<Item = &str> {
-    apt_simulation.lines().filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next())
-}
-
-fn planned_postgres_major(apt_simulation: &str) -> Option<u32> {
-    planned_packages(apt_simulation).find_map(|name| name.strip_prefix("postgresql-")?.parse().ok())
-}
-
-/// The libraries that this machine lacks. The lab doesn't use the JIT compiler, which is half of the size.
-fn missing_library_packages(apt_simulation: &str) -> Vec<&str> {
-    let compiler = |name: &str| name.starts_with("libllvm") || name.starts_with("libz3");
-    let library = |name: &str| name.starts_with("lib") && !name.ends_with("-perl") && !compiler(name);
-    planned_packages(apt_simulation).filter(|name| library(name)).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn plan_yields_version_and_libraries() {
-        let plan = "Reading package lists...\nInst libjson-perl (4 Debian:12 [all])\nInst postgresql-client-common (248 Debian:12 [all])\n\
-            Inst libpq5 (15.18 Debian:12 [amd64])\nInst libllvm14 (1:14 Debian:12 [amd64])\nInst libz3-4 (4.8 Debian:12 [amd64])\n\
-            Inst postgresql-client-15 (15.18 Debian:12 [amd64])\nInst ssl-cert (1 Debian:12 [all])\n\
-            Inst postgresql-15 (15.18 Debian:12 [amd64])\nInst postgresql (15+248 Debian:12 [all])\nConf libpq5 (15.18 Debian:12 [amd64])\n";
-        assert_eq!(missing_library_packages(plan), ["libpq5"]);
-        assert_eq!(
-            (planned_postgres_major(plan), planned_postgres_major("Reading package lists...")),
-            (Some(15), None)
-        );
-    }
 
     #[test]
     fn failure_reason_is_first_error_line() {
@@ -358,8 +292,8 @@ mod tests {
     async fn apt_refuses_an_old_version_before_the_download() {
         let (result, calls) = mock_apt("true", "echo Inst postgresql-14").await;
         let error = result.unwrap_err();
-        assert!(error.why.contains("PostgreSQL 14 is too old"), "{error}");
-        assert_eq!(error.hint.as_deref(), Some(NEWER_VERSION_HINT));
+        assert!(error.why.contains("PostgreSQL 14, which is too old"), "{error}");
+        assert!(error.hint.is_some_and(|hint| hint.contains("micromamba")));
         assert!(!calls.contains("download"), "{calls}");
     }
 
