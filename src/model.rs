@@ -14,6 +14,7 @@ use failover::handover::{Handover, Timeline};
 use failover::{downtime, lineage};
 use lab::fault_log::FaultSpan;
 use network::links::{self, LinkEnd};
+use nodes::roles::SeenPromotion;
 use nodes::sample::NodeState;
 use nodes::topology::GroupName;
 use replication::sync_rule::SyncRule;
@@ -70,8 +71,11 @@ pub struct Group {
     pub group_name: Option<GroupName>,
     /// The nodes, in the order they are shown.
     pub nodes: Vec<Node>,
-    /// The node that the lab treats as the primary: the one created or promoted last.
+    /// The node that the lab treats as the primary: the one created or promoted last. None if that one is a standby now, and no other primary runs.
     pub primary: Option<NodeName>,
+    /// A promotion that `primary` is about to follow.
+    #[serde(default)]
+    pub seen_promotion: Option<SeenPromotion>,
     pub system_identifier: Option<u64>,
     /// The message reported when a node's system identifier changed. After that, writes can no longer be verified.
     pub foreign_node: Option<String>,
@@ -149,10 +153,21 @@ impl Group {
         SyncRule::from_setting(self.sync_rule_text()?)
     }
 
-    /// The same without the primary's own name, which stands for no standby there.
+    /// The same with the names of the standbys that its names stand for. The primary's own name is left out, unless a standby connects with it.
     pub fn sync_rule_without_primary(&self) -> Option<SyncRule> {
         let primary = self.primary.as_ref()?;
-        self.primary_sync_rule().map(|rule| rule.effective_on(primary.as_str()))
+        let nodes_named = |name: &String| {
+            let was_named = |node: &Node| self.seen_promotion.as_ref().is_some_and(|seen| seen.is_of(node, name));
+            let named = self.nodes.iter().filter(|n| (n.is_standby() && n.connects_as(name)) || was_named(n));
+            let names: Vec<String> = named.map(|node| node.name.to_string()).collect();
+            if names.is_empty() { vec![name.clone()] } else { names }
+        };
+        let rule = match self.primary_sync_rule()? {
+            SyncRule::Off => SyncRule::Off,
+            SyncRule::First(k, names) => SyncRule::First(k, names.iter().flat_map(nodes_named).collect()),
+            SyncRule::Any(k, names) => SyncRule::Any(k, names.iter().flat_map(nodes_named).collect()),
+        };
+        Some(rule.effective_on(primary.as_str()))
     }
 
     pub fn node_names(&self) -> impl Iterator<Item = &NodeName> + Clone {
@@ -179,7 +194,7 @@ impl<'a> Model<'a> {
         match (from, to) {
             (LinkEnd::Client, LinkEnd::Node(_)) => true,
             (LinkEnd::Node(from), LinkEnd::Node(to)) => {
-                self.node(from).is_some_and(|n| n.follows(to))
+                self.node(from).is_some_and(|n| n.follows(to) || n.subscribes_to(to))
                     || self
                         .shared
                         .subscription_status

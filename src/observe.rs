@@ -1,5 +1,6 @@
 //! Watches the nodes: one sampler each, on the lab's own connection, and the runtime's events. A sample that fails becomes a message, too.
 
+pub mod addresses;
 pub mod probe;
 pub mod runtime_events;
 
@@ -13,6 +14,7 @@ use crate::model::NodeName;
 use crate::model::lab::messages::Msg;
 use crate::model::nodes::sample::{NodeObservation, Observation};
 use crate::pg::control::Control;
+use addresses::AddressBook;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// Every Nth sample also checks for sessions waiting on a lock.
@@ -38,6 +40,7 @@ pub async fn tick_unless_stopped(clock: &mut Interval, stop: &CancellationToken)
 pub fn sample_until_stopped(
     node: NodeName,
     control: Control,
+    addresses: AddressBook,
     with_subscriptions: bool,
     out: mpsc::Sender<Msg>,
     stop: CancellationToken,
@@ -48,7 +51,10 @@ pub fn sample_until_stopped(
             turn += 1;
             let observations =
                 stop.run_until_cancelled(sample_node(&control, with_subscriptions, turn % LOCKS_EVERY == 0)).await;
-            for observation in observations.filter(|_| !stop.is_cancelled()).into_iter().flatten() {
+            for mut observation in observations.filter(|_| !stop.is_cancelled()).into_iter().flatten() {
+                if let NodeObservation::Sample(sample) = &mut observation {
+                    addresses.resolve(sample);
+                }
                 if out.send(Msg::Observed(Observation::Node(node.clone(), observation))).await.is_err() {
                     return;
                 }

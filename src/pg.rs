@@ -3,6 +3,7 @@
 pub mod classify;
 pub mod conf;
 mod connect;
+pub mod conninfo;
 pub mod console;
 pub mod control;
 pub mod conversation;

@@ -256,6 +256,7 @@ impl<R: Runtime> LabSession<R> {
             Effect::Readers(orders) => drop(self.workload_tx.send(WorkloadRequest::Reads(group, orders))),
             Effect::Burst(n) => drop(self.workload_tx.send(WorkloadRequest::Burst(group, n))),
             Effect::Heartbeat(node) => self.set_heartbeat(group, node),
+            Effect::Upstream(node, upstream) => drop(self.context.set_upstream(&node, upstream.as_ref())),
             Effect::Of(group, effect) => self.execute_effect(group, *effect),
             Effect::Exam(trial, conninfo) => {
                 drop(tokio::spawn(shop::run_trial_and_report_grade(self.lab_handle(), trial, conninfo)));

@@ -17,6 +17,7 @@ use crate::model::lab::messages::Msg;
 use crate::model::nodes::sample::{NodeObservation, Observation};
 use crate::model::work::comparison::{BenchTarget, ComparisonSubject};
 use crate::model::{NodeName, lock_ignoring_poison};
+use crate::observe::addresses::AddressBook;
 use crate::pg::conf::{InvalidSetting, PASSFILE, Setting};
 use crate::pg::console::Privileges;
 use crate::pg::control::{Control, ControlError};
@@ -57,6 +58,7 @@ pub struct Context<R: Nodes> {
 pub(super) struct Cluster {
     nodes: Mutex<BTreeMap<NodeName, NodeHandle>>,
     pub(super) settings: Mutex<Vec<Setting>>,
+    pub(super) addresses: AddressBook,
     pub(super) has_groups: AtomicBool,
     /// Whether a bring-up is in progress: it checks late standbys itself, so the firewall check leaves them alone.
     pub(super) is_starting: AtomicBool,
@@ -96,7 +98,7 @@ impl<R: Nodes> Context<R> {
     }
 
     /// Records a node's upstream; returns the previous one if it changed.
-    pub(super) fn set_upstream(&self, node: &NodeName, upstream: Option<&NodeName>) -> Option<NodeName> {
+    pub fn set_upstream(&self, node: &NodeName, upstream: Option<&NodeName>) -> Option<NodeName> {
         let old = std::mem::replace(&mut self.nodes().get_mut(node)?.upstream, upstream.cloned());
         old.filter(|old| Some(old) != upstream)
     }
@@ -150,7 +152,15 @@ impl<R: Nodes> Context<R> {
     pub(super) async fn refresh_control(&self, node: &NodeName) -> Result<Control> {
         let control = self.control_connection(node)?;
         control.set_address(self.runtime.control_address(node).await?).await;
+        self.note_direct_address(node).await;
         Ok(control)
+    }
+
+    /// Enters the address under which other nodes reach a started node without a relay.
+    pub(super) async fn note_direct_address(&self, node: &NodeName) {
+        if let Ok((host, port)) = self.runtime.direct_address(node).await {
+            self.cluster.addresses.insert(&host, port, node);
+        }
     }
 
     /// Sends a message to the model. When nothing receives it any more, the lab ends.
@@ -172,8 +182,9 @@ impl<R: Nodes> Context<R> {
     /// Samples a node at once, so that the effect of an action is on the screen before the next sample is due.
     pub(super) async fn sample_node(&self, node: &NodeName) {
         if let Ok(control) = self.control_connection(node)
-            && let Ok(sample) = control.sample().await
+            && let Ok(mut sample) = control.sample().await
         {
+            self.cluster.addresses.resolve(&mut sample);
             self.report_observation(node, NodeObservation::Sample(Box::new(sample))).await;
         }
     }

@@ -29,8 +29,8 @@ const FAILED_PROMOTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A standby, and its link to the new primary.
 type StandbyRoute<'a> = (&'a NodeName, Result<Upstream>);
-/// A standby, and the `primary_conninfo` that it got by SQL (None: in its files), or why it doesn't follow.
-type Repointed = (NodeName, Result<Option<String>>);
+/// A standby, and the settings that it got by SQL (none: in its files), or why it doesn't follow.
+type Repointed = (NodeName, Result<standby::Changes>);
 
 /// Promotes the elected standby, and makes the others follow it.
 pub async fn promote_and_repoint_standbys(
@@ -73,7 +73,7 @@ pub async fn switch_over(
         rejoin::follow_without_rewind(&op, old, node).await
     };
     let (mut repointed, back) = tokio::join!(repoint_standbys(&op.lab, routes, node), back);
-    repointed.push((old.clone(), back.map(|()| None)));
+    repointed.push((old.clone(), back.map(|()| Vec::new())));
     op.steps.record_note(format!("{old}: standby.signal, primary_conninfo to {node}; started"));
     failover::spawn_slot_sync(&op.lab, node);
     finish_handover(op, node, &control, repointed).await
@@ -96,15 +96,15 @@ async fn repoint_standbys<'a>(
     primary: &NodeName,
 ) -> Vec<Repointed> {
     let repoint = |(standby, route): StandbyRoute<'a>| async move {
-        let conninfo = async {
-            let conninfo = standby::set_primary_conninfo(lab, standby, &route?).await?;
+        let changes = async {
+            let changes = standby::set_primary_conninfo(lab, standby, &route?).await?;
             if let Some(old) = lab.set_upstream(standby, Some(primary)) {
                 link::remove_link(lab, standby, &old);
             }
             standby::wait_for_streaming(lab, standby, primary, FOLLOW_TIMEOUT).await?;
-            Ok(Some(conninfo))
+            Ok(changes)
         };
-        (standby.clone(), conninfo.await)
+        (standby.clone(), changes.await)
     };
     join_all(routes.into_iter().map(repoint)).await
 }
@@ -118,9 +118,9 @@ async fn finish_handover(
     let (mut followed, mut missed) = (Vec::new(), Vec::new());
     for (standby, done) in all {
         match done {
-            Ok(conninfo) => {
-                if conninfo.is_some() {
-                    op.steps.record_setting_change(&standby, standby::CONNINFO, conninfo.as_deref());
+            Ok(changes) => {
+                for (name, value) in changes {
+                    op.steps.record_setting_change(&standby, name, Some(&value));
                 }
                 followed.push(standby);
             }

@@ -94,11 +94,9 @@ pub async fn prepare_link_to_upstream(
     if lab.no_relay_reason().is_none() {
         match lab.runtime.relay_site_and_host().await {
             Ok((site, host)) => {
-                return Ok(Upstream::with_slot(
-                    host,
-                    ensure_relay_port(lab, replication_link_ends(standby, upstream), site)?,
-                    standby,
-                ));
+                let port = ensure_relay_port(lab, replication_link_ends(standby, upstream), site)?;
+                lab.cluster.addresses.insert(&host, port, upstream);
+                return Ok(Upstream::with_slot(host, port, standby));
             }
             Err(why) => *lab.no_relay_reason() = Some(why.to_string()),
         }
@@ -189,6 +187,9 @@ pub async fn point_relays_at_node(lab: &Context<impl Nodes>, upstream: &NodeName
     }
     let _guard = lab.network.dialling.lock().await;
     let address = lab.runtime.relay_dial_target(upstream).await?;
+    if let DialTarget::Tcp(at) | DialTarget::Sidecar(_, at) = &address {
+        lab.cluster.addresses.insert(&at.ip().to_string(), at.port(), upstream);
+    }
     for_each_link_to(lab, upstream, |link| link.set_target(address.clone()));
     Ok(())
 }

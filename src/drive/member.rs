@@ -19,8 +19,9 @@ use crate::runtime::{DataOrigin, Nodes, Power, Runtime};
 pub async fn follow_upstream(op: &Operation<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> ActionResult {
     op.run_and_show_sql(upstream, &sql::create_slots(&[standby.as_str()])).await?;
     let from = link::open_link_to_upstream(&op.lab, standby, upstream).await?;
-    let conninfo = standby::set_primary_conninfo(&op.lab, standby, &from).await?;
-    op.steps.record_setting_change(standby, standby::CONNINFO, Some(&conninfo));
+    for (name, value) in standby::set_primary_conninfo(&op.lab, standby, &from).await? {
+        op.steps.record_setting_change(standby, name, Some(&value));
+    }
     standby::change_upstream(op, standby, upstream).await;
     failover::spawn_slot_sync(&op.lab, upstream);
     op.lab.sample_all_nodes().await;
@@ -114,6 +115,7 @@ pub async fn launch_without_waiting(
     if let Some(old) = lab.nodes().insert(node.clone(), handle) {
         old.sampler_token.cancel();
     }
+    lab.note_direct_address(node).await;
     Ok(control)
 }
 
@@ -134,6 +136,7 @@ pub fn spawn_sampler(lab: &Context<impl Nodes>, node: &NodeName) {
         observe::sample_until_stopped(
             node.clone(),
             handle.control.clone(),
+            lab.cluster.addresses.clone(),
             subscribes,
             lab.out.clone(),
             handle.sampler_token.clone(),
@@ -167,6 +170,7 @@ async fn remove_node(lab: &Context<impl Runtime>, node: &NodeName, upstream: Opt
     }
     lab.runtime.destroy(node).await?;
     link::remove_links_of_node(lab, node);
+    lab.cluster.addresses.forget(node);
     if let Some(control) = upstream.and_then(|upstream| lab.control_connection(upstream).ok()) {
         standby::drop_slot(&control, node.as_str()).await?;
     }

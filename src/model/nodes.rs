@@ -2,12 +2,16 @@
 
 pub(crate) mod clean_stop;
 pub(crate) mod disk;
+pub(super) mod lifecycle;
 pub mod limits;
 pub(super) mod node;
+pub(super) mod roles;
 pub mod sample;
+pub mod setup;
 pub mod slots;
 pub mod snapshot;
 pub mod sql_result;
 pub mod sql_sessions;
 pub mod standby_settings;
+pub(super) mod subscribers;
 pub mod topology;

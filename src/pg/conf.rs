@@ -164,7 +164,12 @@ impl Upstream {
 /// The value of `primary_conninfo` (manual, "Replication"), without a password. `application_name` is the node's name, which the synchronous rule matches.
 /// The database is for copies of the primary's logical slots (17).
 pub fn primary_conninfo(node: &NodeName, upstream: &Upstream, passfile: &str) -> String {
-    let (login, name) = (conninfo_with_passfile(upstream, passfile), conninfo_value(node.as_str()));
+    primary_conninfo_named(node.as_str(), upstream, passfile)
+}
+
+/// The same with any `application_name`.
+pub fn primary_conninfo_named(name: &str, upstream: &Upstream, passfile: &str) -> String {
+    let (login, name) = (conninfo_with_passfile(upstream, passfile), conninfo_value(name));
     format!("{login} dbname={} application_name={name} {CONNINFO_OPTIONS}", sql::DATABASE)
 }
 

@@ -10,6 +10,7 @@ mod error;
 mod record;
 mod sample;
 mod session;
+mod setup;
 mod shared_rows;
 mod subscriptions;
 

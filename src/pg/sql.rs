@@ -143,7 +143,12 @@ SELECT here.standby,
     current_setting('wal_receiver_timeout'),
     current_setting('wal_receiver_status_interval'),
     (date_part('epoch', pg_conf_load_time()) * 1000000)::bigint,
-    current_setting('max_slot_wal_keep_size')
+    current_setting('max_slot_wal_keep_size'),
+    ARRAY(SELECT ROW(s.subname, (SELECT datname FROM pg_database d WHERE d.oid = s.subdbid), s.subconninfo, s.subenabled,
+            EXISTS (SELECT FROM pg_stat_get_subscription(s.oid) w WHERE w.relid IS NULL AND w.received_lsn IS NOT NULL),
+            EXISTS (SELECT FROM pg_stat_get_subscription(s.oid) w WHERE w.relid IS NOT NULL),
+            (SELECT sum(value::bigint) FROM jsonb_each_text(to_jsonb(pg_stat_get_subscription_stats(s.oid))) WHERE key LIKE '%error_count'))::text
+        FROM pg_subscription s WHERE NOT here.standby)
 FROM here";
 
 pub(super) const LOCKED: &str = "\
@@ -170,6 +175,15 @@ pub const STREAMING: &str = "\
 SELECT a.application_name FROM pg_stat_get_wal_senders() s JOIN pg_stat_get_activity(NULL) a USING (pid)
 WHERE s.state = 'streaming'";
 
+/// A row if a standby streams through this slot, whatever its name.
+pub fn streams_through_slot(slot: &str) -> String {
+    format!(
+        "SELECT s.pid FROM pg_stat_get_wal_senders() s JOIN pg_get_replication_slots() r ON r.active_pid = s.pid \
+         WHERE s.state = 'streaming' AND r.slot_name = {}",
+        literal(slot)
+    )
+}
+
 /// A row if this standby has been connecting to that port for more than a second. The wait event is spelled differently before 17.
 pub fn is_stuck_connecting_to(port: u16) -> String {
     format!(
@@ -190,12 +204,15 @@ SELECT (SELECT system_identifier FROM pg_control_system()),
     greatest((SELECT timeline_id FROM pg_control_checkpoint()),
              (SELECT min_recovery_end_timeline FROM pg_control_recovery())),
     (SELECT max(name COLLATE \"C\") FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$'),
-    ARRAY(SELECT current_setting(name)::bigint FROM unnest($1::text[]) WITH ORDINALITY AS t(name, n) ORDER BY n)";
+    ARRAY(SELECT current_setting(name)::bigint FROM unnest($1::text[]) WITH ORDINALITY AS t(name, n) ORDER BY n),
+    pg_read_file('backup_label.old', 0, 4096, true)";
 
 /// The `synchronous_commit` of new sessions (this session has set its own). It costs 0.5 ms, because it goes through all settings: it is read at
 /// connect and after a reload. Not from the view `pg_settings`, whose definition a server that has just started would have to read first.
-pub(super) const DEFAULT_SYNCHRONOUS_COMMIT: &str =
-    "SELECT reset_val FROM pg_show_all_settings() WHERE name = 'synchronous_commit'";
+/// With it comes where a standby streams from.
+pub(super) const DEFAULT_SYNCHRONOUS_COMMIT: &str = "\
+SELECT reset_val, current_setting('primary_conninfo'), current_setting('primary_slot_name'), current_setting('cluster_name')
+FROM pg_show_all_settings() WHERE name = 'synchronous_commit'";
 
 pub(super) const HAS_TABLES: &str = "SELECT to_regclass('replab.marker') IS NOT NULL";
 /// The marker row: it names the lab and the group.

@@ -113,8 +113,9 @@ fn warning_line(model: Model, standby: &NodeName, width: u16, theme: &Theme) -> 
     }
     // What a silent upstream reported last may be stale.
     let upstream = model.node(node.upstream.as_ref()?).filter(|up| up.is_responding())?;
-    if model.counted_foreign_senders(upstream).iter().any(|row| row.name.eq_ignore_ascii_case(standby.as_str())) {
-        let text = format!("another connection is also named {standby}: either one may confirm a commit");
+    if model.counted_foreign_senders(upstream).iter().any(|row| node.connects_as(&row.name)) {
+        let text =
+            format!("another connection is also named {}: either one may confirm a commit", node.application_name());
         return Some(prose::clipped_line(&text, theme.warn, usize::from(width)));
     }
     slot_warning_line(&model.slot_of(node)?, width, theme)
@@ -149,7 +150,8 @@ fn title(model: Model, standbys: &[StandbyStatus]) -> String {
 fn standby_row_label(standby: &StandbyStatus, model: Model) -> String {
     match &standby.upstream {
         Some(up) if model.write_target_name() != Some(up) => format!("{}←{up}", standby.name),
-        _ => standby.name.to_string(),
+        Some(_) => standby.name.to_string(),
+        None => format!("{}←?", standby.name),
     }
 }
 
@@ -292,6 +294,7 @@ fn link_state_span(standby: &StandbyStatus, width: u16, theme: &Theme) -> Span<'
         }
         LinkStatus::Disconnected => Span::styled("disconnected", theme.bad),
         LinkStatus::Forked => Span::styled("can't follow", theme.bad),
+        LinkStatus::Unseen if standby.upstream.is_none() => Span::styled("unknown", theme.dim),
         LinkStatus::Unseen => Span::styled("not seen yet", theme.dim),
     }
 }

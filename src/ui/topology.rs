@@ -435,7 +435,18 @@ fn describe_node_activity(
     }
     let is_foreign =
         node.sample.as_ref().is_some_and(|s| model.system_identifier.is_some_and(|id| id != s.system_identifier));
+    let subscription = model.worst_subscription(node);
     match (node.role(), standby) {
+        (Some(Role::Primary), _)
+            if let Some((row, state)) = subscription.filter(|_| !model.writer.writes_to(&node.name)) =>
+        {
+            let from = row.publisher.node.as_ref().map_or("?", NodeName::as_str);
+            format!("from {from}: {state}")
+        }
+        (Some(Role::Standby), _) if node.upstream.is_none() && node.source().is_some() => {
+            let is_set = node.source().is_some_and(|source| !source.peer.address.is_empty());
+            if is_set { "upstream unknown" } else { "no upstream" }.to_owned()
+        }
         (Some(Role::Primary), _) if is_foreign => "another cluster".to_owned(),
         (Some(Role::Primary), _) if model.writer.writes_to(&node.name) => describe_write_load(model, waiting_commits),
         (Some(Role::Standby), Some(status)) => describe_lag(status),

@@ -142,6 +142,7 @@ pub fn sample(role: Role, wal: u64) -> Sample {
             wal_receiver_status_interval_ms: 10_000,
             ..NodeSettings::default()
         },
+        setup: None,
         took_us: 0,
     }
 }

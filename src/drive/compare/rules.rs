@@ -7,6 +7,7 @@ use crate::model::NodeName;
 use crate::model::primaries::subscriptions::ResolvedSubscription;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::work::comparison::BenchTarget;
+use crate::pg::quote::ident;
 use crate::pg::sql::{compare, tables};
 use crate::runtime::Power;
 
@@ -61,9 +62,12 @@ pub async fn run_sync_rule_comparison(comparing: &mut ComparisonRun<'_, impl Pow
 
 async fn measure_rules(comparing: &mut ComparisonRun<'_, impl Power>) -> Result<()> {
     let BenchTarget { primary, standbys, .. } = comparing.bench;
-    let names: Vec<&str> = standbys.iter().map(NodeName::as_str).collect();
-    let replicas: Vec<_> =
-        standbys.iter().map(|node| Replica { node: node.clone(), sender: node.to_string() }).collect();
+    let mut replicas = Vec::new();
+    for node in standbys {
+        let source = comparing.lab.control_connection(node)?.sample().await?.setup.and_then(|setup| setup.source);
+        replicas.push(Replica { node: node.clone(), sender: source.map_or(node.to_string(), |s| s.application_name) });
+    }
+    let names: Vec<String> = replicas.iter().map(|replica| ident(&replica.sender)).collect();
     for (n, choice) in CANDIDATES.iter().enumerate().filter(|(_, choice)| choice.min_standbys <= names.len()) {
         let rule = choice.rule.map_or(String::new(), |rule| format!("{rule} ({})", names.join(", ")));
         let rule = SyncRule::from_setting(&rule).ok_or_else(|| Failure(format!("no rule: {rule}")))?;

@@ -57,7 +57,7 @@ pub async fn close_lab_keeping_servers<R: Runtime>(lab: &Arc<Context<R>>, dir: &
 
 async fn repoint_standby_without_relay(lab: &Context<impl Nodes>, name: &NodeName, upstream: &NodeName) -> Result<()> {
     let (host, port) = lab.runtime.direct_address(upstream).await?;
-    standby::set_primary_conninfo(lab, name, &Upstream::with_slot(host, port, name)).await.map(drop)
+    standby::set_primary_conninfo(lab, name, &Upstream { host, port, slot: None }).await.map(drop)
 }
 
 async fn repoint_subscription(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<()> {

@@ -14,7 +14,8 @@ use crate::pg::sql;
 use crate::runtime::{NodeFile, NodeJob, Nodes, Provision};
 
 pub const STREAM_TIMEOUT: Duration = Duration::from_secs(30);
-pub const CONNINFO: &str = "primary_conninfo";
+const CONNINFO: &str = "primary_conninfo";
+const SLOT_NAME: &str = "primary_slot_name";
 pub const RETRY_INTERVAL: &str = "wal_retrieve_retry_interval";
 /// While starting, a standby that finds its upstream not ready tries again after this long (facts, "Speed").
 const STARTUP_RETRY_INTERVAL: &str = "20ms";
@@ -24,6 +25,9 @@ const SLOT_RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// If a new standby accepts no connections for so long, a transaction may be the cause. After [`BLOCKED_TIMEOUT`] the lab gives up.
 const BLOCKED_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const BLOCKED_TIMEOUT: Duration = Duration::from_secs(50);
+
+/// Settings that were changed on a server, with their new values.
+pub type Changes = Vec<(&'static str, String)>;
 
 pub fn build_config_files(
     lab: &Context<impl Nodes>,
@@ -47,11 +51,21 @@ pub async fn run_postgres_program(op: &Operation<impl Provision>, node: &NodeNam
     Err(Failure(format!("{}: {}", job.program, lines[lines.len().saturating_sub(3)..].join(" "))))
 }
 
-/// Points a standby to an upstream; returns its `primary_conninfo`. `primary_slot_name` never changes: the slot has one name on every upstream.
-pub async fn set_primary_conninfo(lab: &Context<impl Nodes>, standby: &NodeName, from: &Upstream) -> Result<String> {
-    let conninfo = conf::primary_conninfo(standby, from, &lab.passfile_path(standby));
-    lab.control_connection(standby)?.alter_system(CONNINFO, Some(&conninfo)).await?;
-    Ok(conninfo)
+/// Points a standby to an upstream; returns the settings that this changed. It keeps its `application_name`, which a rule may list. The lab's
+/// slots have one name on every upstream, so `primary_slot_name` changes only on a standby that was set up by hand.
+pub async fn set_primary_conninfo(lab: &Context<impl Nodes>, standby: &NodeName, from: &Upstream) -> Result<Changes> {
+    let control = lab.control_connection(standby)?;
+    let source = control.sample().await?.setup.and_then(|setup| setup.source);
+    let mut changes = Changes::new();
+    if let Some(slot) = from.slot.clone().filter(|_| source.as_ref().is_some_and(|now| now.slot != from.slot)) {
+        control.execute(&sql::alter_system(SLOT_NAME, Some(&slot))).await?;
+        changes.push((SLOT_NAME, slot));
+    }
+    let name = source.as_ref().map_or(standby.as_str(), |source| &source.application_name);
+    let conninfo = conf::primary_conninfo_named(name, from, &lab.passfile_path(standby));
+    control.alter_system(CONNINFO, Some(&conninfo)).await?;
+    changes.push((CONNINFO, conninfo));
+    Ok(changes)
 }
 
 /// Records a standby's new upstream, and drops its link and its slot on the old one, which would
@@ -87,9 +101,9 @@ pub async fn wait_for_streaming(
     upstream: &NodeName,
     limit: Duration,
 ) -> Result<()> {
-    let (control, names) = (lab.control_connection(upstream)?, [standby.to_string()]);
+    let (control, streams) = (lab.control_connection(upstream)?, sql::streams_through_slot(standby.as_str()));
     let arrivals = link::connection_count(lab, standby, upstream);
-    if poll_until_true(limit, POLL_INTERVAL, || control.is_streaming_to_all(&names)).await? {
+    if poll_until_true(limit, POLL_INTERVAL, || control.has_row(&streams)).await? {
         return Ok(());
     }
     Err(link::firewall_failure(lab, standby, upstream, arrivals)

@@ -50,6 +50,7 @@ pub fn needs_fresh_sample(model: Model, command: &Command) -> bool {
     let scope = model.nodes_in_scope(&facts, facts.validated_against);
     let mut concerned = scope.iter().filter_map(|name| model.node(name));
     concerned.any(|node| has_stale_sample(model, node))
+        || model.seen_promotion.is_some()
         || is_next_primary_connecting(model, command)
         || (facts.uses_subscriptions && has_unsampled_subscription(model))
 }

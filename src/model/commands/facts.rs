@@ -119,6 +119,11 @@ impl CommandFacts {
         self.creates.is_none() && self.process_effect.as_ref().is_some_and(|(fate, _)| *fate == ProcessEffect::IsCopied)
     }
 
+    /// Whether it may move any standby to another upstream.
+    pub fn repoints_all(&self) -> bool {
+        self.repoints && self.observed_on == NodeScope::AllNodes
+    }
+
     /// The node that it takes out of service.
     pub fn node_taken_down(&self) -> Option<&NodeName> {
         self.process_effect

@@ -12,14 +12,13 @@ use crate::model::commands::handler::{CommandHandler, Completed, Started, Valida
 use crate::model::commands::syntax::spellings;
 use crate::model::commands::{Command, CommandOrigin, PowerAction};
 use crate::model::failover::detector::{AutoFailover, FailoverCause};
-use crate::model::failover::election::{Election, PollAnswer};
 use crate::model::failover::handover::HandoverKind;
 use crate::model::failover::{poll_standbys, promotion};
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::{Effect, HandoverResult, OpOutput};
 use crate::model::nodes::sample::{NodeState, Role};
 use crate::model::replication::status::{LinkStatus, StandbyStatus};
-use crate::model::{Lsn, Model, ModelMut, Node, NodeName, Op, OpId};
+use crate::model::{Model, ModelMut, Node, NodeName, Op, OpId};
 
 /// A command about which node is the primary.
 #[derive(Clone, Debug, PartialEq)]
@@ -159,7 +158,7 @@ impl CommandHandler for C {
                 if let Some(ahead) = model.promotion_warning(node, |bytes| format!("{bytes} bytes")) {
                     model.log(Actor::Lab, Tone::Warn, ahead);
                 }
-                op.unsafe_election = unsafe_election_reason(model.view(), node);
+                op.unsafe_election = model.promotion_loss_risk(node, None);
             }
             Self::Switchover(_) => poll_standbys::start_requested_handover(model, id, HandoverKind::Switchover),
             Self::Failover { .. } => {
@@ -194,7 +193,7 @@ impl CommandHandler for C {
     fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
         match (self, ended.outcome) {
             (Self::Promote(n), OpOutput::Promoted { timeline, fork, names }) => {
-                describe_promotion(model, n, *timeline, *fork, names)
+                model.describe_promotion(n, *timeline, *fork, names)
             }
             (_, OpOutput::HandedOver(taken)) => describe_handover(model, taken),
             (Self::Fence(n), _) => (Tone::Warn, describe_fence(model, n)),
@@ -329,62 +328,11 @@ fn runs_as_primary(node: &Node) -> bool {
     node.is_running() && node.is_primary()
 }
 
-/// Why the durability guarantee doesn't cover a manual promotion, if so (see `election`).
-fn unsafe_election_reason(model: Model, chosen: &NodeName) -> Option<String> {
-    let rule = model.sync_rule_without_primary();
-    if let (Some(node), Some(primary)) =
-        (model.node(chosen).filter(|n| model.has_diverged_from_primary(n)), &model.primary)
-    {
-        return Some(format!("{} is on another history than {primary}", node.name));
-    }
-    let asked = |n: &&Node| n.is_standby() && n.is_responding() && !model.has_diverged_from_primary(n);
-    let standbys: Vec<&Node> = model.nodes.iter().filter(asked).collect();
-    let answers: Vec<PollAnswer> = standbys
-        .iter()
-        .filter_map(|n| {
-            let sample = n.sample.as_ref()?;
-            Some(PollAnswer { node: n.name.clone(), timeline: sample.timeline, wal: sample.wal })
-        })
-        .collect();
-    let standbys: Vec<NodeName> = standbys.iter().map(|n| n.name.clone()).collect();
-    Election { rule: rule.as_ref(), standbys: &standbys, answers: &answers }.data_loss_risk_reason(chosen)
-}
-
 /// If the fenced node was the lab's primary, the other primary takes its place.
 fn on_fenced(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
     let other = other_primary(model.view(), name).filter(|_| model.primary.as_ref() == Some(name));
     let Some(other) = other else { return Vec::new() };
     promotion::become_primary(model, &other, Some(format!("{name} was fenced, and {other} was kept")))
-}
-
-fn describe_promotion(
-    model: Model,
-    node: &NodeName,
-    timeline: u32,
-    fork: Option<Lsn>,
-    sync_standby_names: &str,
-) -> (Tone, String) {
-    let fork = fork.map_or(String::new(), |lsn| format!(", forked off at {lsn}"));
-    let twin = node_with_same_timeline_id(model, node).map_or(String::new(), |other| {
-        format!(" ({other} started another timeline {timeline}: two histories with one number)")
-    });
-    let rule = if sync_standby_names.is_empty() {
-        "without a synchronous rule".to_owned()
-    } else {
-        format!("with its own rule {sync_standby_names}")
-    };
-    let text = format!(
-        "{node} is a primary on timeline {timeline}{twin}{fork}; it now runs {rule} (rules are not replicated)"
-    );
-    (Tone::Warn, text)
-}
-
-/// Another node that began a timeline with the same number as this node's.
-fn node_with_same_timeline_id<'a>(model: Model<'a>, node: &NodeName) -> Option<&'a NodeName> {
-    let own = model.node(node)?.history?;
-    let others =
-        model.group.timelines.iter().enumerate().filter(|(at, t)| *at != own && t.id == model.timelines[own].id);
-    others.map(|(_, t)| &t.node).next_back()
 }
 
 fn describe_handover(model: Model, handover: &HandoverResult) -> (Tone, String) {

@@ -15,6 +15,7 @@ use crate::model::failover::lineage::{Rejoined, RejoinedBy};
 use crate::model::failover::promotion;
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::{Effect, OpOutput};
+use crate::model::nodes::roles;
 use crate::model::nodes::sample::{NodeState, Role};
 use crate::model::work::ledger::{WriteIds, count, format_first_ids, ids_intersection, ids_union};
 use crate::model::{Model, ModelMut, Node, NodeName, Op, OpId, Stamp};
@@ -172,7 +173,7 @@ impl CommandHandler for C {
 
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
         match self {
-            Self::Follow { standby, upstream } => record_new_upstream(model, standby, upstream),
+            Self::Follow { standby, upstream } => roles::set_upstream(model, standby, Some(upstream)),
             Self::FollowAll(upstream) => on_followed_all(model, upstream, ended.outcome, ended.op),
             Self::Rejoin { node, .. } => on_rejoined(model, node, ended.outcome),
             Self::Add { name, .. } | Self::AddFresh(name) => {
@@ -399,7 +400,7 @@ fn on_followed_all(model: &mut ModelMut, upstream: &NodeName, output: &OpOutput,
     let OpOutput::Followed { missed } = output else { return };
     for standby in standbys_to_repoint(model.view(), upstream) {
         if op.targets.contains(&standby) && !missed.iter().any(|(n, _)| *n == standby) {
-            record_new_upstream(model, &standby, upstream);
+            roles::set_upstream(model, &standby, Some(upstream));
         }
     }
 }
@@ -407,33 +408,14 @@ fn on_followed_all(model: &mut ModelMut, upstream: &NodeName, output: &OpOutput,
 fn on_rejoined(model: &mut ModelMut, name: &NodeName, output: &OpOutput) {
     let OpOutput::Rejoined(how) = output else { return };
     let served = model.write_target_name().cloned();
-    record_new_upstream(model, name, &how.source);
-    model.copy_history(name, &how.source);
+    roles::set_standby_of(model, name, &how.source);
     model.set_node_state(name, NodeState::Running);
     if let Some(node) = model.node_mut(name) {
         node.phase = None;
-        // It has the settings of its source now.
-        node.shortfall = None;
-        if let Some(sample) = &mut node.sample {
-            sample.role = Role::Standby;
-        }
     }
     model.leave_waiting_behind(served.as_ref());
     model.group.rejoins.push((model.shared.now, name.clone(), how.clone()));
-    drop_from_verification(model, name);
-}
-
-/// The rows that only this node had are gone: the last verification must not report them any more.
-fn drop_from_verification(model: &mut ModelMut, name: &NodeName) {
-    let read = model.verification.take();
-    model.verification = read.and_then(|v| v.without_node(name, model.primary.as_ref()));
-}
-
-fn record_new_upstream(model: &mut ModelMut, standby: &NodeName, upstream: &NodeName) {
-    if let Some(node) = model.node_mut(standby) {
-        node.reported.forked = false;
-        node.upstream = Some(upstream.clone());
-    }
+    model.forget_replaced_data(name);
 }
 
 fn on_removed(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
@@ -444,7 +426,7 @@ fn on_removed(model: &mut ModelMut, name: &NodeName) -> Vec<Effect> {
     model.nodes.retain(|n| n.name != *name);
     model.shared.links.remove_faults_of_node(name);
     model.shared.regions.forget(name);
-    drop_from_verification(model, name);
+    model.forget_replaced_data(name);
     if model.writer.plan.target.as_ref() != Some(name) {
         return Vec::new();
     }

@@ -471,7 +471,7 @@ fn describe_freeze(model: Model, name: &NodeName) -> String {
     let Some(node) = model.node(name) else { return format!("{name} is frozen") };
     let upstream = model.upstream_of(node);
     let gone = |row: &SenderRow| {
-        let standby = model.nodes.iter().find(|n| has_name(row, n.name.as_str()));
+        let standby = model.nodes.iter().find(|n| has_name(row, n.application_name()));
         standby.is_some_and(Node::is_down)
     };
     let followed = node.senders().any(|row| !gone(row));

@@ -43,8 +43,10 @@ pub fn start_or_defer_command(
 }
 
 /// A node that rejoins loses what only it has: `rejoin` never relies on an outdated sample, not even on one that allows it.
+/// Nor is a rule set on a primary that a promotion has just replaced.
 fn must_wait_for_sample(model: Model, command: &Command, verdict: &ValidationResult) -> bool {
-    (verdict.is_err() || command.facts().is_rejoin()) && needs_fresh_sample(model, command)
+    let is_for_old_primary = matches!(command, Command::Rule(_)) && model.seen_promotion.is_some();
+    (verdict.is_err() || command.facts().is_rejoin() || is_for_old_primary) && needs_fresh_sample(model, command)
 }
 
 /// Starts or refuses the deferred commands whose sample has arrived.

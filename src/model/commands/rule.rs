@@ -104,9 +104,11 @@ fn warn_of_unknown_standbys(model: &mut ModelMut, rule: &SyncRule) {
     let whom = if enough { "the others alone" } else { "a standby that never connects" };
     let unknown = candidates.iter().filter(|c| c.state.is_none()).map(|c| {
         let name = &c.name;
+        let node = model.nodes.iter().find(|node| node.name.as_str().eq_ignore_ascii_case(name));
+        let hint = node.map_or(String::new(), |n| format!(" ({} connects as {})", n.name, n.application_name()));
         (
             Tone::Warn,
-            format!("no standby is called {name}: PostgreSQL accepts such a rule, and commits wait for {whom}"),
+            format!("no standby is called {name}{hint}: PostgreSQL accepts such a rule, and commits wait for {whom}"),
         )
     });
     let texts: Vec<(Tone, String)> = own.into_iter().chain(unknown).collect();

@@ -46,7 +46,7 @@ pub fn on_probe(model: &mut ModelMut, node: &NodeName, probe: &Probe) -> Vec<Eff
 pub fn fail_over_if_primary_dead(model: &mut ModelMut) -> Vec<Effect> {
     let Some(primary) = model.primary.clone().filter(|_| model.detector.auto.is_some()) else { return Vec::new() };
     let now = model.shared.now;
-    let busy = model.view().primary_may_change();
+    let busy = model.view().primary_may_change() || model.seen_promotion.is_some();
     if busy || model.view().active_commands().any(|c| c.facts().repoints || c.facts().cuts_links) {
         model.detector.reset_lag_timers(now);
     }
@@ -223,7 +223,7 @@ pub fn on_poll_result(
     let allow_loss = op.command == Some(lossy_failover_command())
         || (is_automatic && model.detector.auto.as_ref().is_some_and(|a| a.allow_loss));
     // Manual promotion is allowed while an election waits: then no second node is promoted.
-    if model.view().is_promoting() || may_old_primary_be_starting(model.view()) {
+    if model.view().is_promoting() || model.seen_promotion.is_some() || may_old_primary_be_starting(model.view()) {
         return Ok(poll_again(model, id));
     }
     for answer in answers {
@@ -285,7 +285,9 @@ fn promote_elected_standby(model: &mut ModelMut, id: OpId, node: NodeName, loss_
 
 /// The rule for the next primary: without its own name. None if it has that already, or if the rule isn't known.
 fn sync_rule_for_next_primary(model: Model, node: &NodeName) -> Option<SyncRule> {
-    let rule = model.primary_sync_rule()?.without(node.as_str());
+    let (rule, own) = (model.primary_sync_rule()?, model.node(node)?.application_name());
+    let is_shared = model.nodes.iter().any(|n| n.name != *node && n.is_standby() && n.connects_as(own));
+    let rule = if is_shared { rule } else { rule.without(own) };
     (model.node(node).and_then(Node::sync_rule_text) != Some(&rule.to_setting_value())).then_some(rule)
 }
 

@@ -4,6 +4,7 @@ use crate::model::failover::handover::{Handover, Timeline};
 use crate::model::failover::late_standbys;
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::{Effect, HandoverResult, Milestone, WriterPlan};
+use crate::model::nodes::roles;
 use crate::model::nodes::sample::Role;
 use crate::model::{Group, Lsn, Model, ModelMut, NodeName, OpId};
 
@@ -64,15 +65,12 @@ pub fn become_primary(model: &mut ModelMut, name: &NodeName, loss_risk: Option<S
     model.sampled_rule = None;
     carry_over_guarantees(model, loss_risk);
     let served = model.write_target_name().cloned();
-    model.primary = Some(name.clone());
-    if let Some(node) = model.node_mut(name) {
-        node.upstream = None;
-        node.reported.forked = false;
-        if let Some(sample) = &mut node.sample {
-            sample.role = Role::Primary;
-            sample.receiver = None;
-            sample.waiting.clear();
-        }
+    (model.primary, model.seen_promotion) = (Some(name.clone()), None);
+    roles::set_upstream(model, name, None);
+    if let Some(sample) = model.node_mut(name).and_then(|node| node.sample.as_mut()) {
+        sample.role = Role::Primary;
+        sample.receiver = None;
+        sample.waiting.clear();
     }
     model.group.detector.reset(model.shared.now);
     let mut effects = Vec::new();
@@ -138,14 +136,8 @@ pub fn on_handover_succeeded(model: &mut ModelMut, id: OpId, taken: &HandoverRes
     h.repointed = h.repointed.or(Some(model.shared.now)).filter(|_| !h.alone);
     let (old, Some(new)) = (h.old.clone(), h.new.clone()) else { return };
     record_promotion(model, &new, taken.timeline, taken.fork, &taken.names);
-    let history = model.node(&new).and_then(|n| n.history);
-    for node in model.nodes.iter_mut().filter(|node| taken.followed.contains(&node.name)) {
-        node.upstream = Some(new.clone());
-        node.reported.forked = false;
-        node.history = history;
-        if let Some(sample) = &mut node.sample {
-            sample.role = Role::Standby;
-        }
+    for name in &taken.followed {
+        roles::set_standby_of(model, name, &new);
     }
     if let Some(old) = old {
         late_standbys::record_unrepointed_standbys(model, &old, &new, &taken.missed);

@@ -1,6 +1,8 @@
 //! Finds the servers that are provably ahead of a standby about to be promoted: what it lacks is lost, or stays on another primary.
 
 use crate::model::basics::text::joined;
+use crate::model::failover::election::{Election, PollAnswer};
+use crate::model::lab::journal::Tone;
 use crate::model::{Group, Lsn, Node, NodeName, Stamp};
 
 impl Group {
@@ -42,6 +44,58 @@ impl Group {
             ));
         }
         (!sentences.is_empty()).then(|| sentences.join(" "))
+    }
+
+    /// Why the durability guarantee doesn't cover a promotion without an election, if so (see `election`). `had`: what the
+    /// node had as a standby, if it is promoted already. A standby that has followed it to its new timeline had no more than that.
+    pub(in crate::model) fn promotion_loss_risk(&self, chosen: &NodeName, had: Option<&PollAnswer>) -> Option<String> {
+        let own = self.node(chosen)?;
+        if let Some(primary) = self.primary.as_ref().filter(|_| had.is_none() && self.has_diverged_from_primary(own)) {
+            return Some(format!("{chosen} is on another history than {primary}"));
+        }
+        let answer = |n: &Node| {
+            let (node, sample) = (n.name.clone(), n.sample.as_ref().filter(|_| n.is_responding())?);
+            let has_followed = |had: &PollAnswer| sample.timeline > had.timeline && !self.has_diverged_from(n, own);
+            if let Some(had) = had.filter(|had| n.name == *chosen || has_followed(had)) {
+                return Some(PollAnswer { node, ..*had });
+            }
+            let is_asked = n.is_standby() && self.has_own_system_identifier(n) && !self.has_diverged_from_primary(n);
+            is_asked.then_some(PollAnswer { node, timeline: sample.timeline, wal: sample.wal })
+        };
+        let answers: Vec<PollAnswer> = self.nodes.iter().filter_map(answer).collect();
+        let standbys: Vec<NodeName> = answers.iter().map(|a| a.node.clone()).collect();
+        let rule = self.sync_rule_without_primary();
+        Election { rule: rule.as_ref(), standbys: &standbys, answers: &answers }.data_loss_risk_reason(chosen)
+    }
+
+    /// The journal's message about a promotion without an election.
+    pub(in crate::model) fn describe_promotion(
+        &self,
+        node: &NodeName,
+        timeline: u32,
+        fork: Option<Lsn>,
+        sync_standby_names: &str,
+    ) -> (Tone, String) {
+        let fork = fork.map_or(String::new(), |lsn| format!(", forked off at {lsn}"));
+        let twin = self.node_with_same_timeline_id(node).map_or(String::new(), |other| {
+            format!(" ({other} started another timeline {timeline}: two histories with one number)")
+        });
+        let rule = if sync_standby_names.is_empty() {
+            "without a synchronous rule".to_owned()
+        } else {
+            format!("with its own rule {sync_standby_names}")
+        };
+        let text = format!(
+            "{node} is a primary on timeline {timeline}{twin}{fork}; it now runs {rule} (rules are not replicated)"
+        );
+        (Tone::Warn, text)
+    }
+
+    /// Another node that began a timeline with the same number as this node's.
+    fn node_with_same_timeline_id(&self, node: &NodeName) -> Option<&NodeName> {
+        let own = self.node(node)?.history?;
+        let others = self.timelines.iter().enumerate().filter(|(at, t)| *at != own && t.id == self.timelines[own].id);
+        others.map(|(_, t)| &t.node).next_back()
     }
 }
 

@@ -27,7 +27,7 @@ pub enum Fault {
 
 impl Group {
     fn is_rival_primary(&self, node: &Node) -> bool {
-        let same = node.sample.as_ref().is_some_and(|s| Some(s.system_identifier) == self.system_identifier);
+        let same = self.has_own_system_identifier(node);
         same && node.is_primary_now() && self.primary.as_ref().is_some_and(|p| *p != node.name)
     }
 

@@ -56,6 +56,7 @@ impl ModelMut<'_> {
         self.readers.set_plan(None);
         self.heartbeat = true;
         self.reported_waiting = 0;
+        self.seen_promotion = None;
         self.handovers.clear();
         self.late_standbys.clear();
         self.timelines.clear();

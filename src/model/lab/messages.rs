@@ -371,6 +371,8 @@ pub enum Effect {
     Burst(u32),
     /// Send the heartbeat to this node; None stops it.
     Heartbeat(Option<NodeName>),
+    /// Samples show that this node follows another one now, or none.
+    Upstream(NodeName, Option<NodeName>),
     /// Probe all nodes at this interval in milliseconds; None stops the probes.
     Probe(Option<u64>),
     /// Answer a command from outside: the operations to wait for, or why it is refused.

@@ -3,16 +3,16 @@
 use crate::model::basics::terms::{Stream, WalStatus};
 use crate::model::basics::text::{count_with_noun, singular_or_plural};
 use crate::model::commands::requests;
-use crate::model::failover::{downtime, late_standbys, poll_standbys, promotion};
+use crate::model::failover::{late_standbys, poll_standbys};
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::Effect;
 use crate::model::lab::{fault_log, wording};
 use crate::model::nodes::sample::{LockWait, LogLine, NodeObservation, NodeState, Observation, Role, Sample, SlotRow};
 use crate::model::nodes::standby_settings::Shortfall;
-use crate::model::nodes::{clean_stop, disk};
+use crate::model::nodes::{clean_stop, disk, lifecycle, roles, subscribers};
 use crate::model::replication::status::LinkStatus;
 use crate::model::work::write_results;
-use crate::model::{LabStage, LogEntry, Model, ModelMut, Node, NodeName, Stamp};
+use crate::model::{LabStage, LogEntry, ModelMut, Node, NodeName, Stamp};
 
 const LOG_LINES: usize = 500;
 
@@ -31,9 +31,9 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
             model.shared.has_external_clients |= traffic.iter().any(|passed| passed.external);
             model.shared.traffic = traffic;
         }
-        Observation::Node(name, NodeObservation::Sample(sample)) => on_sample(model, &name, *sample),
+        Observation::Node(name, NodeObservation::Sample(sample)) => return on_sample(model, &name, *sample),
         Observation::Node(name, NodeObservation::Unreachable(why)) => on_unreachable(model, &name, why),
-        Observation::Node(name, NodeObservation::State(state)) => on_state_change(model, &name, state),
+        Observation::Node(name, NodeObservation::State(state)) => lifecycle::on_state_change(model, &name, state),
         Observation::Node(name, NodeObservation::OutOfMemory(limit)) => {
             let text = format!(
                 "{name} has used up its {limit} MB of memory, and the kernel killed one of its processes. A lower `work_mem` or fewer clients need less"
@@ -65,6 +65,7 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
                 let over = node.logs.len().saturating_sub(LOG_LINES);
                 node.logs.drain(..over);
             }
+            lifecycle::report_exits(model);
         }
     }
     Vec::new()
@@ -76,20 +77,6 @@ fn report_standby_past_fork(model: &mut ModelMut, name: &NodeName, lines: &[LogL
     let Some(node) = model.node_mut(name).filter(|n| !n.reported.forked && lines.iter().any(forked)) else { return };
     node.reported.forked = true;
     let text = wording::describe_standby_past_fork(model.view(), name);
-    model.log(Actor::Lab, Tone::Bad, text);
-}
-
-/// The standby's log may say nothing: with equal timeline numbers PostgreSQL may stream for good, though the standby has diverged.
-fn report_divergence(model: &mut ModelMut, name: &NodeName) {
-    let Some(node) = model.node(name).filter(|n| !n.reported.forked && n.is_standby()) else { return };
-    let Some(upstream) = model.upstream_of(node) else { return };
-    if model.view().pending_start_of(name).is_some() || !model.has_diverged_from(node, upstream) {
-        return;
-    }
-    let text = wording::describe_diverged_standby(model.view(), name, &upstream.name);
-    if let Some(node) = model.node_mut(name) {
-        node.reported.forked = true;
-    }
     model.log(Actor::Lab, Tone::Bad, text);
 }
 
@@ -190,50 +177,33 @@ fn record_relay_status(model: &mut ModelMut, outage_reason: Option<String>) {
     model.shared.announce(Actor::Lab, tone, text, Vec::new());
 }
 
-fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) {
+fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) -> Vec<Effect> {
     let now = model.shared.now;
-    let was_ours = has_lab_system_identifier(model.view(), name);
-    let Some(node) = model.node_mut(name) else { return };
-    let before = node.sample.as_ref().map(|s| (s.role, s.timeline));
+    let Some(node) = model.node_mut(name) else { return Vec::new() };
     let was_paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
     let silent = node.unreachable.take();
     if node.state == NodeState::Created {
         node.state = NodeState::Running;
         node.state_since = now;
     }
-    let after = (sample.role, sample.timeline);
     let ruled = sample.role == Role::Primary && !sample.settings.synchronous_standby_names.is_empty();
     let last = node.sample.as_ref().filter(|s| s.role == sample.role);
     node.wal_rates = [wal_bytes_per_second(node, now, &sample), node.wal_rates[0]];
     node.before = node.seen.zip(last).map(|(at, s)| (at, s.timeline, s.wal));
     node.seen = Some(now);
-    node.sample = Some(sample);
+    let before = node.sample.replace(sample);
     let was_reported = std::mem::take(&mut node.reported.unreachable);
     record_replay_pause(model, name, was_paused);
     if model.shared.is_resetting() {
-        return;
+        return Vec::new();
     }
     model.ledger.had_sync_rule |= ruled;
-    if was_ours && !has_lab_system_identifier(model.view(), name) {
-        report_other_system_identifier(model, name);
-    }
     if let Some((since, _)) = silent.filter(|_| was_reported) {
         let text = format!("{name} answers again after {:.1} s", now.ms_since(since) as f64 / 1e3);
         model.log(Actor::Lab, Tone::Good, text);
     }
-    if let Some(before) = before.filter(|b| *b != after) {
-        report_role_change(model, name, before, after);
-    }
-    // A promotion always starts a new timeline.
-    if after.0 == Role::Primary
-        && before.is_some_and(|b| b.1 < after.1)
-        && has_lab_system_identifier(model.view(), name)
-    {
-        promotion::start_timeline(model, name, after.1, before.map(|b| b.1), None);
-    }
-    model.seen_on(name, after.1);
-    report_divergence(model, name);
-    report_second_primary(model, name);
+    let effects = roles::follow_sample(model, name, before.as_ref());
+    subscribers::report_changes(model, name, before.as_ref());
     if model.primary.as_ref() == Some(name) {
         write_results::resolve_guarantee(model);
     }
@@ -246,39 +216,13 @@ fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) {
     if serves {
         report_unknown_sync_standbys(model);
     }
+    effects
 }
 
 /// WAL bytes per second since the last sample. After a late sample the next comes early, so the interval counts as `SAMPLE_INTERVAL_MS` at least.
 fn wal_bytes_per_second(node: &Node, now: Stamp, sample: &Sample) -> u64 {
     let Some((seen, last)) = node.seen.zip(node.sample.as_ref()) else { return 0 };
     sample.wal.bytes_ahead_of(last.wal).saturating_mul(1_000) / now.ms_since(seen).max(SAMPLE_INTERVAL_MS)
-}
-
-/// A server may silently initialise an empty data directory and continue as if nothing had happened (facts, "What a failover loses").
-fn report_other_system_identifier(model: &mut ModelMut, name: &NodeName) {
-    let text = format!(
-        "{name} is another cluster now: its system identifier has changed, so its data directory was reinitialised outside \
-         the lab. Writes can no longer be verified; `reset` rebuilds the lab"
-    );
-    model.log(Actor::Lab, Tone::Bad, text.clone());
-    model.foreign_node.get_or_insert(text);
-}
-
-/// Reports a second primary once; not during a handover, when the last sample may be outdated.
-fn report_second_primary(model: &mut ModelMut, name: &NodeName) {
-    let moving = model.view().primary_may_change();
-    let rival =
-        model.split_brain_primaries().is_some_and(|all| all.contains(&name) && model.primary.as_ref() != Some(name));
-    let Some(node) = model.node_mut(name).filter(|_| !moving) else { return };
-    if std::mem::replace(&mut node.reported.rival, rival) || !rival {
-        return;
-    }
-    let primary_name = model.primary.as_ref().map_or("no other", NodeName::as_str);
-    let text = format!(
-        "{name} is a primary too, alongside {primary_name}: two histories diverge, and each may acknowledge what the other \
-         lacks. `fence {name}` ends one of them; `verify` says which rows only one of them has"
-    );
-    model.log(Actor::Lab, Tone::Bad, text);
 }
 
 fn report_slot_status_changes(model: &mut ModelMut, name: &NodeName) {
@@ -304,20 +248,6 @@ fn report_unknown_sync_standbys(model: &mut ModelMut) {
         let server = model.write_target_name().map_or(String::new(), |server| format!(" of {server}"));
         model.log(Actor::Lab, Tone::Good, format!("only standbys of the lab count for the rule{server} again"));
     }
-}
-
-fn has_lab_system_identifier(model: Model, name: &NodeName) -> bool {
-    let sample = model.node(name).and_then(|n| n.sample.as_ref());
-    sample.is_some_and(|s| Some(s.system_identifier) == model.system_identifier)
-}
-
-fn report_role_change(model: &mut ModelMut, name: &NodeName, before: (Role, u32), after: (Role, u32)) {
-    let text = match (before, after) {
-        ((Role::Standby, _), (Role::Primary, tl)) => format!("{name} says that it is a primary now, on timeline {tl}"),
-        ((Role::Primary, _), (Role::Standby, tl)) => format!("{name} says that it is a standby now, on timeline {tl}"),
-        ((_, old), (_, new)) => format!("{name} went from timeline {old} to {new}"),
-    };
-    model.log(Actor::Lab, Tone::Plain, text);
 }
 
 fn report_blocked_commits(model: &mut ModelMut) {
@@ -373,14 +303,13 @@ fn report_link_state_changes(model: &mut ModelMut, sampled_node: Option<&NodeNam
             LinkStatus::Forked => "forked".to_owned(),
             LinkStatus::Unseen => continue,
         };
-        let upstream = status.upstream.as_ref().map(ToString::to_string).unwrap_or_default();
+        let Some(upstream) = status.upstream.as_ref() else { continue };
         // An upstream that doesn't answer has only old values, and its own state is reported elsewhere.
-        let upstream_answers = status.upstream.as_ref().and_then(|u| model.node(u)).is_some_and(Node::is_responding);
+        let upstream_answers = model.node(upstream).is_some_and(Node::is_responding);
         // Links that broke while replab was stalled recover automatically; those that don't are reported later.
         let lost = matches!(status.link, LinkStatus::LastKnown { .. } | LinkStatus::Disconnected);
         let own = lost && model.view().replab_recently_stalled();
-        let cut =
-            status.upstream.as_ref().is_some_and(|up| model.shared.links.faults_between_nodes(up, &status.name).cut);
+        let cut = model.shared.links.faults_between_nodes(upstream, &status.name).cut;
         let Some(node) = model.node_mut(&status.name) else { continue };
         let frozen = node.is_frozen();
         let receives =
@@ -435,23 +364,6 @@ fn on_unreachable(model: &mut ModelMut, name: &NodeName, why: String) {
     report_link_state_changes(model, Some(name));
 }
 
-fn on_state_change(model: &mut ModelMut, name: &NodeName, state: NodeState) {
-    let now = model.shared.now;
-    let Some(node) = model.node_mut(name) else { return };
-    if node.state == state || (matches!((&node.state, &state), (NodeState::Exited(_), NodeState::Exited(_)))) {
-        return;
-    }
-    let expected = model.view().active_commands().any(|c| downtime::ends(model.view(), c, name));
-    let Some(node) = model.node_mut(name) else { return };
-    node.state = state.clone();
-    node.state_since = now;
-    let NodeState::Exited(code) = state else { return };
-    if model.shared.stage == LabStage::Live && !expected {
-        let how = code.map_or(String::new(), |c| format!(" (exit code {c})"));
-        model.log(Actor::Lab, Tone::Bad, format!("{name} went down unexpectedly{how}"));
-    }
-}
-
 /// Records the phase that a slow operation has reached.
 pub fn record_operation_phase(model: &mut ModelMut, node: Option<&NodeName>, text: String) -> Vec<Effect> {
     match node.and_then(|name| model.node_mut(name)) {
@@ -486,8 +398,10 @@ pub fn on_replab_stalled(model: &mut ModelMut, stalled_ms: u64) -> Vec<Effect> {
 pub fn run_periodic_checks(model: &mut ModelMut) -> Vec<Effect> {
     if model.shared.stage == LabStage::Live {
         report_link_state_changes(model, None);
+        lifecycle::report_exits(model);
         clean_stop::explain_slow_stops(model);
-        let mut effects = poll_standbys::fail_over_if_primary_dead(model);
+        let mut effects = roles::follow_primary(model);
+        effects.extend(poll_standbys::fail_over_if_primary_dead(model));
         for command in late_standbys::repoint_returned_standbys(model) {
             effects.extend(requests::run_lab_issued_command(model, command));
         }

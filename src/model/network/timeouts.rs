@@ -129,7 +129,7 @@ impl Model<'_> {
     pub fn sync_standby_countdown(self) -> Option<TimeoutCountdown> {
         let needs = self.required_standbys();
         let standbys = self.nodes.iter().filter(|n| n.upstream.as_ref() == self.write_target_name());
-        let waited = standbys.filter(|n| needs.includes_standby(n.name.as_str()));
+        let waited = standbys.filter(|n| needs.includes_standby(n.application_name()));
         waited.filter_map(|n| self.sender_countdown(n)).find(|c| c.timeout_ms > 0)
     }
 }
@@ -164,6 +164,7 @@ mod tests {
                 ..NodeSettings::default()
             },
             limits: None,
+            setup: None,
             took_us: 0,
         }
     }

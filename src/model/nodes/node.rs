@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 use serde::{Deserialize, Serialize};
 
 use crate::model::basics::terms::WalStatus;
+use crate::model::nodes::lifecycle::UnaskedExit;
 use crate::model::nodes::sample::{LogLine, NodeState, ReceiverRow, Role, Sample, SenderRow, SubscriberSample};
+use crate::model::nodes::setup::{Setup, Source};
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::standby_settings::Shortfall;
 use crate::model::{Group, Lsn, NodeName, Stamp};
@@ -22,8 +24,11 @@ pub struct LogEntry {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Node {
     pub name: NodeName,
-    /// The node that it is configured to follow; None for a primary or a separately initialised server.
+    /// The node that it is configured to follow; None for a primary, and where `primary_conninfo` leads to no node of its group.
     pub upstream: Option<NodeName>,
+    /// When a command's result last set `upstream`.
+    #[serde(default)]
+    pub commanded_at: Option<Stamp>,
     /// The state of its container or processes.
     pub state: NodeState,
     pub state_since: Stamp,
@@ -79,6 +84,15 @@ pub struct ReportedState {
     pub disk_full: bool,
     /// The process that holds a lock which others wait for.
     pub lock_holder: Option<i32>,
+    /// The address in a standby's `primary_conninfo`, if it leads to no node.
+    #[serde(default)]
+    pub astray: Option<String>,
+    /// An exit that is not reported yet.
+    #[serde(default)]
+    pub exit: Option<UnaskedExit>,
+    /// When each of its unplanned subscriptions last failed.
+    #[serde(default)]
+    pub subscription_errors: BTreeMap<String, Stamp>,
 }
 
 impl Node {
@@ -87,6 +101,7 @@ impl Node {
         Self {
             name,
             upstream,
+            commanded_at: None,
             state: NodeState::Created,
             state_since: Stamp(0),
             sample: None,
@@ -162,9 +177,39 @@ impl Node {
         self.upstream.as_ref() == Some(upstream)
     }
 
+    /// Whether one of its subscriptions leads to this node.
+    pub fn subscribes_to(&self, publisher: &NodeName) -> bool {
+        self.setup().is_some_and(|s| s.subscriptions.iter().any(|row| row.publisher.node.as_ref() == Some(publisher)))
+    }
+
     /// `synchronous_standby_names` in its last sample.
     pub fn sync_rule_text(&self) -> Option<&str> {
         Some(&self.sample.as_ref()?.settings.synchronous_standby_names)
+    }
+
+    /// How it is set up, by its last sample.
+    pub fn setup(&self) -> Option<&Setup> {
+        self.sample.as_ref()?.setup.as_ref()
+    }
+
+    /// Where it streams from, if its last sample shows a standby.
+    pub fn source(&self) -> Option<&Source> {
+        self.setup()?.source.as_ref().filter(|_| self.is_standby())
+    }
+
+    /// The name that a synchronous rule knows it by. The lab gives its standbys their own names.
+    pub fn application_name(&self) -> &str {
+        self.source().map_or(self.name.as_str(), |source| &source.application_name)
+    }
+
+    /// Whether that is this name: PostgreSQL compares without case.
+    pub fn connects_as(&self, name: &str) -> bool {
+        self.application_name().eq_ignore_ascii_case(name)
+    }
+
+    /// The slot that it uses on its upstream, if any. The lab gives its standbys slots of their own names.
+    pub fn slot_name(&self) -> Option<&str> {
+        self.source().map_or(Some(self.name.as_str()), |source| source.slot.as_deref())
     }
 
     /// The WAL senders in its last sample.
@@ -184,8 +229,14 @@ impl Group {
         self.node(node.upstream.as_ref()?)
     }
 
-    /// The node with this `application_name`: PostgreSQL compares those without case.
-    pub fn node_by_application_name(&self, name: &str) -> Option<&Node> {
-        self.nodes.iter().find(|node| node.name.as_str().eq_ignore_ascii_case(name))
+    /// The node that `server` knows by this `application_name`. Of several, one that follows it comes first, and the server itself last.
+    pub fn node_by_application_name(&self, server: &Node, name: &str) -> Option<&Node> {
+        let named = self.nodes.iter().filter(|node| node.connects_as(name));
+        named.min_by_key(|node| (!node.follows(&server.name), node.name == server.name))
+    }
+
+    /// Whether a node's last sample shows a copy of this group's cluster.
+    pub fn has_own_system_identifier(&self, node: &Node) -> bool {
+        node.sample.as_ref().is_some_and(|s| Some(s.system_identifier) == self.system_identifier)
     }
 }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::basics::terms::{Stream, SyncState, WalStatus};
 use crate::model::network::links::Traffic;
+use crate::model::nodes::setup::Setup;
 use crate::model::{Lsn, NodeName};
 
 /// The state of a node's container or process tree, by the engine or the operating system.
@@ -190,6 +191,9 @@ pub struct Sample {
     /// Settings that may not be lower than the primary's, in the order of [`AT_LEAST`](crate::model::nodes::standby_settings::AT_LEAST).
     #[serde(default)]
     pub limits: Option<[u64; 5]>,
+    /// How it is set up; None in recordings of earlier versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub setup: Option<Setup>,
     /// How long sampling took, in microseconds.
     pub took_us: u64,
 }

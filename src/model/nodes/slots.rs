@@ -35,9 +35,9 @@ impl Group {
         self.nodes.iter().flat_map(slots_on).collect()
     }
 
-    /// The slot that a standby uses: the one with its name on its upstream.
+    /// The slot that a standby uses: `primary_slot_name` on its upstream.
     pub fn slot_of(&self, standby: &Node) -> Option<Slot> {
-        slots_on(self.upstream_of(standby)?).find(|s| s.row.name == standby.name.as_str())
+        slots_on(self.upstream_of(standby)?).find(|s| Some(s.row.name.as_str()) == standby.slot_name())
     }
 }
 

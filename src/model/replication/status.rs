@@ -36,7 +36,7 @@ pub enum LinkStatus {
     Disconnected,
     /// Its history has diverged from its upstream's: it keeps reconnecting, but can't follow.
     Forked,
-    /// The upstream has never answered.
+    /// The upstream has never answered, or the standby streams from a server that the lab doesn't know.
     Unseen,
 }
 
@@ -63,14 +63,14 @@ pub struct StandbyStatus {
 }
 
 impl Model<'_> {
-    /// The replication status of every node that has an upstream and isn't a primary.
+    /// The replication status of every standby.
     pub fn replication_status(self) -> Vec<StandbyStatus> {
         self.replication_status_of(|_| true)
     }
 
     /// The same for some nodes only.
     pub(in crate::model) fn replication_status_of(self, wanted: impl Fn(&Node) -> bool) -> Vec<StandbyStatus> {
-        let is_standby = |n: &&Node| n.upstream.is_some() && !n.is_primary();
+        let is_standby = |n: &&Node| (n.upstream.is_some() && !n.is_primary()) || n.source().is_some();
         self.nodes.iter().filter(is_standby).filter(|n| wanted(n)).map(|n| self.standby_status(n)).collect()
     }
 
@@ -86,7 +86,9 @@ impl Model<'_> {
             _ => self.upstream_link_status(node, upstream, row),
         };
         // Positions in two histories can't be compared, whether the node runs or not.
-        let one_history = |up: &Node| !node.reported.forked && self.are_lsns_comparable(node, up);
+        let identifier = |n: &Node| n.sample.as_ref().map(|s| s.system_identifier);
+        let is_stranger = |up: &Node| node.source().is_some() && identifier(node) != identifier(up);
+        let one_history = |up: &Node| !node.reported.forked && !is_stranger(up) && self.are_lsns_comparable(node, up);
         let compared = upstream.filter(|up| one_history(up) && positions_are_comparable(up, &link));
         let wal = compared.and_then(|up| up.sample.as_ref()).map(|s| s.wal);
         let listed = row.filter(|_| matches!(link, LinkStatus::Connected(_) | LinkStatus::LastKnown { .. }));
@@ -119,7 +121,12 @@ impl Model<'_> {
     }
 
     fn upstream_link_status(self, node: &Node, upstream: Option<&Node>, row: Option<&SenderRow>) -> LinkStatus {
-        let Some(upstream) = upstream else { return LinkStatus::Disconnected };
+        let Some(upstream) = upstream else {
+            let streams = node.source().is_some()
+                && node.is_responding()
+                && node.receiver().is_some_and(|r| r.status == Stream::Streaming);
+            return if streams { LinkStatus::Unseen } else { LinkStatus::Disconnected };
+        };
         let Some(seen) = upstream.seen else { return LinkStatus::Unseen };
         let last_known = |row: &SenderRow, ms: u64| LinkStatus::LastKnown { state: row.state, ms };
         match row {
@@ -148,7 +155,8 @@ impl Model<'_> {
         }
         // Behind a cut the node hears nothing, or its upstream hears nothing of it: then its WAL sender is the most silent one.
         let [down, back] = self.link_faults(upstream, node);
-        let unheard = upstream.senders().filter(|row| has_name(row, node.name.as_str())).filter_map(|r| r.reply_age_us);
+        let unheard =
+            upstream.senders().filter(|row| has_name(row, node.application_name())).filter_map(|r| r.reply_age_us);
         let silent_us = own.last_msg_age_us.filter(|_| down.cut).max(unheard.max().filter(|_| back.cut)).unwrap_or(0);
         if silent_us > self.silence_threshold_us(upstream, node) {
             last_known(silent_us.unsigned_abs() / 1_000)
@@ -162,9 +170,7 @@ impl Model<'_> {
         let Some(age) = row.reply_age_us else { return false };
         let owes = upstream.sample.as_ref().is_some_and(|s| row.write < Some(s.wal));
         let age = self.silence_us(age, upstream);
-        let standby = self
-            .node_by_application_name(&row.name)
-            .filter(|node| self.sender_of(upstream, node).is_certainly_row(row));
+        let standby = self.node_of_sender(upstream, row);
         let [down, back] = standby.map(|node| self.link_faults(upstream, node)).unwrap_or_default();
         // A reply is in transit for this long: slow isn't silent, and neither is far.
         let apart = standby.map_or(0, |node| self.shared.regions.node_round_trip_us(&upstream.name, &node.name));

@@ -13,7 +13,8 @@ impl Group {
     pub fn effective_rule(&self, rule: &SyncRule) -> SyncRule {
         let Some(server) = self.write_target_node() else { return rule.clone() };
         let own = server.name.as_str();
-        if server.senders().any(|row| has_name(row, own)) { rule.clone() } else { rule.effective_on(own) }
+        let is_taken = self.nodes.iter().any(|node| node.name != server.name && node.connects_as(own));
+        if is_taken || server.senders().any(|row| has_name(row, own)) { rule.clone() } else { rule.effective_on(own) }
     }
 }
 
@@ -26,7 +27,7 @@ impl Model<'_> {
         if listed.contains(&"*") {
             let standbys = self.nodes.iter().filter(|n| n.follows(&server.name));
             let others = server.senders().filter(|row| streams(row.state)).map(|row| row.name.as_str());
-            listed.extend(standbys.map(|n| n.name.as_str()).chain(others));
+            listed.extend(standbys.map(Node::application_name).chain(others));
         }
         let names = unique_names(listed.into_iter().filter(|n| *n != "*"));
         let first = matches!(rule, SyncRule::First(..));
@@ -35,7 +36,7 @@ impl Model<'_> {
 
     /// All connections with one name. A FIRST rule takes some of them and leaves the others, as `sync_state` says.
     fn candidates_named(self, server: &Node, name: &str, is_first_rule: bool) -> Vec<SyncCandidate> {
-        let node = self.node_by_application_name(name).filter(|n| n.name != server.name);
+        let node = self.node_by_application_name(server, name).filter(|n| n.name != server.name);
         let standing = node.map(|node| self.candidate_state_for_commits(server, node));
         let namesakes = || server.senders().filter(|row| has_name(row, name));
         let own = node.and_then(|node| match self.sender_of(server, node) {

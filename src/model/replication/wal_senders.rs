@@ -1,6 +1,6 @@
 //! Which standby a WAL sender belongs to. PostgreSQL knows a receiver by its application_name alone: a second standby,
-//! `pg_receivewal` or a subscription may have the same name, and the synchronous rule counts them all. A node of the lab streams
-//! through the slot of its own name, which distinguishes its WAL sender from the others; without that slot it may be any of them.
+//! `pg_receivewal` or a subscription may have the same name, and the synchronous rule counts them all. A node's slot
+//! distinguishes its WAL sender from the others; without a slot it may be any of those with its name.
 
 use crate::model::basics::terms::{Stream, SyncState};
 use crate::model::commands::ProcessEffect;
@@ -43,10 +43,22 @@ impl<'a> Model<'a> {
         if node.name == upstream.name || (self.is_being_created(node) && !connected) {
             return SenderMatch::None;
         }
-        if self.streams_from_elsewhere(upstream, node) { SenderMatch::None } else { match_node_sender(sample, node) }
+        if self.streams_from_elsewhere(upstream, node) || self.is_mistaken_for_namesake(upstream, node) {
+            return SenderMatch::None;
+        }
+        match_node_sender(sample, node)
     }
 
-    /// Whether the node surely streams from another server, by the slot of its name there. That proves nothing against
+    /// Whether the rows with the node's name are those of another node, which streams from `upstream` while this one doesn't.
+    fn is_mistaken_for_namesake(self, upstream: &Node, node: &Node) -> bool {
+        let receives = |n: &Node| {
+            n.follows(&upstream.name) && !n.is_down() && n.receiver().is_some_and(|r| r.status == Stream::Streaming)
+        };
+        let is_namesake = |n: &Node| n.name != node.name && n.connects_as(node.application_name());
+        !receives(node) && self.nodes.iter().any(|n| is_namesake(n) && receives(n))
+    }
+
+    /// Whether the node surely streams from another server, by its slot there. That proves nothing against
     /// the rows of an `upstream` that no longer answers; and behind a cut the connection that the node left lives on.
     fn streams_from_elsewhere(self, upstream: &Node, node: &Node) -> bool {
         if !upstream.is_responding() || self.is_link_cut(&upstream.name, &node.name) {
@@ -54,11 +66,17 @@ impl<'a> Model<'a> {
         }
         let other = self.upstream_of(node).filter(|other| other.name != upstream.name && other.is_responding());
         let slots = other.and_then(|o| o.sample.as_ref()).map_or(&[][..], |s| &s.slots);
-        slots.iter().any(|s| s.name == node.name.as_str() && s.pid.is_some())
+        slots.iter().any(|s| Some(s.name.as_str()) == node.slot_name() && s.pid.is_some())
     }
 
     fn is_being_created(self, node: &Node) -> bool {
         self.active_commands().any(|command| command.facts().effect_on(&node.name) == Some(ProcessEffect::IsCopied))
+    }
+
+    /// The node that a row of the server's sample surely belongs to.
+    pub(in crate::model) fn node_of_sender(self, server: &Node, row: &SenderRow) -> Option<&'a Node> {
+        let mut named = self.group.nodes.iter().filter(|node| node.connects_as(&row.name));
+        named.find(|node| self.sender_of(server, node).is_certainly_row(row))
     }
 
     /// Other WAL senders with a node's name on its upstream.
@@ -66,7 +84,9 @@ impl<'a> Model<'a> {
         let Some(upstream) = self.group.upstream_of(node) else { return Vec::new() };
         upstream
             .senders()
-            .filter(|row| has_name(row, node.name.as_str()) && !self.sender_of(upstream, node).is_certainly_row(row))
+            .filter(|row| {
+                has_name(row, node.application_name()) && !self.sender_of(upstream, node).is_certainly_row(row)
+            })
             .collect()
     }
 
@@ -75,8 +95,8 @@ impl<'a> Model<'a> {
     pub fn foreign_senders(self, server: &'a Node) -> Vec<&'a SenderRow> {
         let Some(rule) = server.sync_rule_text().and_then(SyncRule::from_setting) else { return Vec::new() };
         let by_name = |r: &SenderRow| rule.names().iter().any(|n| n.eq_ignore_ascii_case(&r.name));
-        let is_foreign = |r: &&SenderRow| match self.node_by_application_name(&r.name) {
-            Some(node) => !self.sender_of(server, node).is_certainly_row(r),
+        let is_foreign = |r: &&SenderRow| match self.node_by_application_name(server, &r.name) {
+            Some(_) => self.node_of_sender(server, r).is_none(),
             // If the rule lists the name itself, an election waits for its answer.
             None => !by_name(r),
         };
@@ -101,13 +121,14 @@ impl<'a> Model<'a> {
 
     fn describe_foreign_sender(self, on: &Node, name: &str) -> Option<String> {
         let server = &on.name;
-        if server.as_str().eq_ignore_ascii_case(name) {
+        let node = self.node_by_application_name(on, name).filter(|node| node.name != *server);
+        if node.is_none() && server.as_str().eq_ignore_ascii_case(name) {
             return Some(format!(
                 "A connection to {server} is called {name}, and PostgreSQL counts it: a commit may be on no standby when it has \
                  confirmed it."
             ));
         }
-        let Some(node) = self.node_by_application_name(name) else {
+        let Some(node) = node else {
             return Some(format!(
                 "{name} is connected to {server} too, and * counts it: a commit may be on no standby when {name} has confirmed it."
             ));
@@ -115,18 +136,19 @@ impl<'a> Model<'a> {
         if self.is_being_created(node) {
             return None;
         }
+        let standby = &node.name;
         Some(match self.sender_of(on, node) {
             SenderMatch::Own(row) if may_count(row) => format!(
                 "Another connection to {server} is called {name} too, and PostgreSQL counts both. Which of them confirmed a commit \
                  isn't known."
             ),
             SenderMatch::Ambiguous => format!(
-                "Several connections to {server} are called {name}, and PostgreSQL counts all. Which of them is the standby {name} \
+                "Several connections to {server} are called {name}, and PostgreSQL counts all. Which of them is the standby {standby} \
                  isn't known, nor which confirmed a commit."
             ),
             SenderMatch::Own(_) | SenderMatch::None => format!(
-                "A connection to {server} is called {name} and isn't the standby {name}, but PostgreSQL counts it. What it confirms \
-                 need not be on {name}."
+                "A connection to {server} is called {name} and isn't the standby {standby}, but PostgreSQL counts it. What it confirms \
+                 need not be on {standby}."
             ),
         })
     }
@@ -153,9 +175,9 @@ pub(in crate::model) fn may_count(row: &SenderRow) -> bool {
 }
 
 fn match_node_sender<'a>(sample: &'a Sample, node: &Node) -> SenderMatch<'a> {
-    let name = node.name.as_str();
+    let name = node.application_name();
     let named = || sample.senders.iter().filter(move |r| has_name(r, name));
-    let slot = sample.slots.iter().find(|s| s.name == name && !s.logical);
+    let slot = sample.slots.iter().find(|s| Some(s.name.as_str()) == node.slot_name() && !s.logical);
     if let Some(row) = slot.and_then(|s| s.pid).and_then(|pid| named().find(|r| r.pid == pid)) {
         return SenderMatch::Own(row);
     }

@@ -10,6 +10,7 @@ use crate::model::{Lsn, escape_control_chars};
 use crate::pg::conf::Setting;
 use crate::pg::control::sample::query_server_identity;
 use crate::pg::control::session::ServerIdentity;
+use crate::pg::control::setup::parse_history_line;
 use crate::pg::control::{Control, ControlError};
 use crate::pg::quote::is_setting_name;
 use crate::pg::secret::Passwords;
@@ -124,11 +125,8 @@ impl Control {
 
     /// Where the history of `timeline` left each of its ancestors, the oldest first: (ancestor, where).
     pub async fn ancestor_fork_points(&self, timeline: u32) -> Result<Vec<(u32, Lsn)>, ControlError> {
-        let fork = |line: &String| {
-            let mut fields = line.split_whitespace();
-            Some((fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
-        };
-        Ok(self.query_column(&sql::read_timeline_history(timeline)).await?.iter().filter_map(fork).collect())
+        let lines = self.query_column(&sql::read_timeline_history(timeline)).await?;
+        Ok(lines.iter().filter_map(|line| parse_history_line(line)).collect())
     }
 
     /// Whether the server still is a standby.

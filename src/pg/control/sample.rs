@@ -10,11 +10,12 @@ use crate::model::basics::units::{self, Units};
 use crate::model::nodes::sample::{
     LockWait, NodeSettings, ReceiverRow, Role, Sample, SenderRow, SlotRow, WaitingCommit,
 };
+use crate::model::nodes::setup::Setup;
 use crate::model::nodes::standby_settings::AT_LEAST;
 use crate::model::{Lsn, escape_control_chars};
 use crate::pg::control::record::RecordFields;
-use crate::pg::control::session::{ControlSession, SenderNames, ServerIdentity};
-use crate::pg::control::{Control, ControlError};
+use crate::pg::control::session::{ControlSession, LoadedSettings, SenderNames, ServerIdentity};
+use crate::pg::control::{Control, ControlError, setup};
 use crate::pg::sql;
 
 /// Where only the [`ServerIdentity`] has the timeline, it is read again at this interval, in samples.
@@ -89,19 +90,26 @@ async fn complete_sample(
     identity: &ServerIdentity,
 ) -> Result<Sample, ControlError> {
     let loaded: i64 = column_value(row, 15)?;
-    let known = session.cache().level.clone();
-    let level = match known {
-        Some((when, level)) if when == loaded => level,
+    let known = session.cache().loaded.clone();
+    let settings = match known {
+        Some((when, settings)) if when == loaded => settings,
         _ => {
             let found = session.client.query_one(&session.prepared_statements().await?.default_level, &[]).await?;
-            let level = sanitized_column(&found, 0)?;
-            session.cache().level = Some((loaded, level.clone()));
-            level
+            let settings = LoadedSettings { level: sanitized_column(&found, 0)?, source: setup::read_source(&found)? };
+            session.cache().loaded = Some((loaded, settings.clone()));
+            settings
         }
     };
     let names = wal_sender_names(session, row).await?;
-    let (sample, guessed) = read_sample(row, identity, level, &names)?;
+    let (mut sample, guessed) = read_sample(row, identity, settings.level, &names)?;
     session.cache().timeline_is_inferred = guessed;
+    let is_primary = sample.role == Role::Primary;
+    sample.setup = Some(Setup {
+        source: (!is_primary).then_some(settings.source),
+        fork: if is_primary { setup::fork_point(session, sample.timeline).await? } else { None },
+        copy: identity.copy.clone(),
+        subscriptions: parse_array_column(row, 17, setup::parse_subscription)?,
+    });
     Ok(sample)
 }
 
@@ -145,17 +153,18 @@ pub(super) async fn query_server_identity(session: &ControlSession) -> Result<Se
             .ok()
             .map(|limits: [i64; 5]| limits.map(i64::cast_unsigned)),
         marker: marker.map(|row| sanitized_column(&row, 0)).transpose()?,
+        copy: column_value::<Option<&str>>(&row, 5)?.map(setup::parse_backup_label),
     })
 }
 
-fn column_value<'a, T: FromSql<'a>>(row: &'a Row, column: usize) -> Result<T, ControlError> {
+pub(super) fn column_value<'a, T: FromSql<'a>>(row: &'a Row, column: usize) -> Result<T, ControlError> {
     row.try_get(column).map_err(|error| {
         ControlError::Malformed(format!("column {column} of a sample: {}", escape_control_chars(&error.to_string())))
     })
 }
 
 /// A text, safe for a terminal.
-fn sanitized_column(row: &Row, column: usize) -> Result<String, ControlError> {
+pub(super) fn sanitized_column(row: &Row, column: usize) -> Result<String, ControlError> {
     column_value(row, column).map(escape_control_chars)
 }
 
@@ -214,6 +223,7 @@ fn read_sample(
             max_slot_wal_keep_bytes: parse_byte_limit(column_value(row, 16)?)?,
         },
         limits: identity.limits,
+        setup: None,
         took_us: 0,
     };
     Ok((sample, sure.is_none()))

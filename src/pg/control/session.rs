@@ -10,7 +10,8 @@ use tokio::sync::OnceCell;
 use tokio_postgres::{Client, Error, Row, SimpleQueryMessage, Statement, ToStatement};
 
 use super::ControlError;
-use crate::model::{escape_control_chars, lock_ignoring_poison};
+use crate::model::nodes::setup::{DataCopy, Source};
+use crate::model::{Lsn, escape_control_chars, lock_ignoring_poison};
 use crate::pg::connect::PgConnection;
 use crate::pg::secret::Secret;
 use crate::pg::sql;
@@ -28,12 +29,23 @@ pub(super) struct ControlSession {
 #[derive(Debug, Default)]
 pub(super) struct SampleCache {
     pub(super) identity: Option<ServerIdentity>,
-    /// When the server had last read its files, and its default of `synchronous_commit` then.
-    pub(super) level: Option<(i64, String)>,
+    /// When the server had last read its files, and what they said.
+    pub(super) loaded: Option<(i64, LoadedSettings)>,
+    /// The timeline that the server last wrote, and where that forked off.
+    pub(super) fork: Option<(u32, Option<Lsn>)>,
     pub(super) names: SenderNames,
     /// Whether the last sample's timeline was only that of the [`ServerIdentity`].
     pub(super) timeline_is_inferred: bool,
     pub(super) samples: u32,
+}
+
+/// Settings that are read once after each reload.
+#[derive(Clone, Debug)]
+pub(super) struct LoadedSettings {
+    /// The default of `synchronous_commit`.
+    pub(super) level: String,
+    /// Where the server streams from, if it is a standby.
+    pub(super) source: Source,
 }
 
 /// Names of WAL senders, by process id.
@@ -157,4 +169,5 @@ pub(super) struct ServerIdentity {
     pub(super) timeline: u32,
     pub(super) limits: Option<[u64; 5]>,
     pub(super) marker: Option<String>,
+    pub(super) copy: Option<DataCopy>,
 }

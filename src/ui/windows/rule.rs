@@ -43,8 +43,12 @@ impl RuleWindow {
         let others = model
             .nodes
             .iter()
-            .filter(|n| Some(&n.name) != model.write_target_name() && !rule.matches_standby(n.name.as_str()));
-        names.extend(others.map(|node| (node.name.to_string(), false)));
+            .filter(|n| Some(&n.name) != model.write_target_name() && !rule.matches_standby(n.application_name()));
+        for node in others {
+            if !names.iter().any(|(name, _)| node.connects_as(name)) {
+                names.push((node.application_name().to_owned(), false));
+            }
+        }
         let kind = match rule {
             SyncRule::Off => 0,
             SyncRule::First(..) => 1,

@@ -174,6 +174,8 @@ macro_rules! quantities {
 quantities! {
     "state" Node Text "@ is #" "created, running, frozen, down, gone or unknown" => |_, n| text_or_unknown(state_word(n));
     "role" Node Text "@ is a #" "primary or standby, by its last answer" => |_, n| text_or_unknown(fresh_sample_of(n).map(|s| match s.role { Role::Primary => "primary", Role::Standby => "standby" }));
+    "upstream" Node Text "@ follows #" "the node that its primary_conninfo leads to; none for a primary" => |_, n| text_or_unknown(fresh_sample_of(n).and_then(|_| n.upstream.as_ref().map(NodeName::as_str).or(n.is_primary().then_some("none"))));
+    "subscription" Node Text "subscription on @: #" "of its subscriptions that were created by hand, the state of the worst: none, streaming, copying, failing, disconnected, cut or disabled" => |m, n| text_or_unknown(fresh_sample_of(n).map(|_| m.worst_subscription(n).map_or("none", |(_, state)| state)));
     "link" Node Text "link of @: #" "streaming, catchup, last-known, disconnected or forked, as its upstream has it" => |m, n| text_or_unknown(link_status_name(&m.standby_status(n).link));
     "sync_state" Node Text "@ in the rule: #" "async, potential, sync or quorum" => |m, n| text_or_unknown(m.standby_status(n).sync_state.map(SyncState::word));
     "replay_lag" Node Bytes "@ is # behind" "bytes that replay is behind the upstream" => |m, n| count_or_unknown(m.standby_status(n).behind);

@@ -9,6 +9,7 @@ const WORDS: &[(&str, &[&str])] = &[
     ("state", &["created", "running", "frozen", "down", "gone", "unknown"]),
     ("role", &["primary", "standby"]),
     ("link", &["streaming", "catchup", "last-known", "disconnected", "forked", "startup", "backup", "stopping"]),
+    ("subscription", &["none", "streaming", "copying", "failing", "disconnected", "cut", "disabled"]),
     ("sync_state", SyncState::WORDS),
     ("slot_status", WalStatus::WORDS),
     ("replay_paused", YES_NO),

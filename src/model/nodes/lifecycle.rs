@@ -1,0 +1,85 @@
+//! Starts and exits of servers. One that no command asked for is an accident, unless the server says that it was asked to shut down.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::failover::downtime;
+use crate::model::lab::journal::{Actor, Tone};
+use crate::model::nodes::sample::NodeState;
+use crate::model::{LabStage, Model, ModelMut, Node, NodeName, Stamp};
+
+/// A server's last log lines may arrive this long after its exit.
+const LOG_DELAY_MS: u64 = 500;
+/// A server may still answer a sample this long after it was asked to shut down.
+const LAST_ANSWER_MS: u64 = 1_000;
+
+/// An exit that no command asked for, until the journal has reported it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnaskedExit {
+    at: Stamp,
+    /// When the server last answered before it.
+    seen: Option<Stamp>,
+    /// None for a server that was started in a shell: only its parent gets its exit code.
+    code: Option<i64>,
+}
+
+/// Records a node's new state, and reports it unless a command will.
+pub fn on_state_change(model: &mut ModelMut, name: &NodeName, state: NodeState) {
+    let now = model.shared.now;
+    let is_asked = model.view().active_commands().any(|c| downtime::ends(model.view(), c, name));
+    let is_news = model.shared.stage == LabStage::Live && !is_asked;
+    let has_shells = may_have_shells(model.view());
+    let Some(node) = model.node_mut(name) else { return };
+    if std::mem::discriminant(&node.state) == std::mem::discriminant(&state) {
+        return;
+    }
+    let was_down = node.is_down() || node.state == NodeState::Created;
+    (node.state, node.state_since) = (state, now);
+    if let (NodeState::Exited(code), true) = (&node.state, is_news) {
+        node.reported.exit = Some(UnaskedExit { at: now, seen: node.seen, code: *code });
+        report_exits(model);
+    } else if node.is_running() && was_down && is_news && has_shells {
+        model.heartbeat_since = now;
+        report_exit(model, name, true);
+        model.log(Actor::Lab, Tone::Good, format!("{name} was started by hand"));
+    }
+}
+
+/// False in recordings of versions that had none.
+fn may_have_shells(model: Model) -> bool {
+    model.nodes.iter().any(|node| node.setup().is_some())
+}
+
+/// Reports the exits whose cause is known by now, or won't be.
+pub fn report_exits(model: &mut ModelMut) {
+    let ended = model.nodes.iter().filter(|node| node.reported.exit.is_some());
+    for name in ended.map(|node| node.name.clone()).collect::<Vec<_>>() {
+        report_exit(model, &name, false);
+    }
+}
+
+/// `is_back`: the server runs again, so the report can't wait for its log.
+fn report_exit(model: &mut ModelMut, name: &NodeName, is_back: bool) {
+    let Some((node, exit)) = model.node(name).and_then(|node| Some((node, node.reported.exit?))) else { return };
+    let may_be_asked = may_have_shells(model.view()) && exit.code.is_none_or(|code| code == 0);
+    let (tone, text) = match requested_shutdown_mode(node, exit).filter(|_| may_be_asked) {
+        Some("immediate") => {
+            (Tone::Warn, format!("{name} was shut down by hand, in immediate mode: its next start recovers from WAL"))
+        }
+        Some(_) => (Tone::Warn, format!("{name} was shut down cleanly, by hand")),
+        None if may_be_asked && is_back => (Tone::Warn, format!("{name} was down for a moment")),
+        None if may_be_asked && model.shared.now.ms_since(exit.at) < LOG_DELAY_MS => return,
+        None if may_be_asked && exit.code.is_some() => (Tone::Warn, format!("{name} was shut down by hand")),
+        None => {
+            let how = exit.code.map_or(String::new(), |code| format!(" (exit code {code})"));
+            (Tone::Bad, format!("{name} went down unexpectedly{how}"))
+        }
+    };
+    model.node_mut(name).iter_mut().for_each(|node| node.reported.exit = None);
+    model.log(Actor::Lab, tone, text);
+}
+
+/// "fast" for the log line "received fast shutdown request" (manual, "Shutting Down the Server").
+fn requested_shutdown_mode(node: &Node, exit: UnaskedExit) -> Option<&str> {
+    let recent = node.logs.iter().rev().take_while(|l| exit.seen.is_none_or(|at| at.ms_since(l.at) < LAST_ANSWER_MS));
+    recent.into_iter().find_map(|l| l.line.text.strip_prefix("received ")?.strip_suffix(" shutdown request"))
+}

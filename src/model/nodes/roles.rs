@@ -1,0 +1,348 @@
+//! Who is the primary, who follows whom, and on which history. Samples decide, whoever made the change: a command, a user in a shell, or
+//! another program. A command's result only gets there before the next sample, through [`set_upstream`] and `promotion::become_primary`.
+//!
+//! Recordings of earlier versions have no [`Setup`] in their samples. There the commands' results are all that is known.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::commands::{Command, PrimaryEffect};
+use crate::model::failover::election::PollAnswer;
+use crate::model::failover::handover::HandoverKind;
+use crate::model::failover::promotion;
+use crate::model::lab::journal::{Actor, Tone};
+use crate::model::lab::messages::Effect;
+use crate::model::lab::wording;
+use crate::model::nodes::sample::{Role, Sample};
+use crate::model::nodes::setup::{Setup, Source};
+use crate::model::{LabStage, Model, ModelMut, Node, NodeName, Stamp};
+
+/// For this long after a command's result, a sample that contradicts it may be older than the command, or than its reload.
+const SETTLE_MS: u64 = 500;
+
+/// A promotion that a sample has shown, until its node is the lab's primary.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SeenPromotion {
+    /// The node, and how much WAL it had as a standby.
+    had: PollAnswer,
+    /// The name that the old primary's rule knew it by.
+    application_name: String,
+    at: Stamp,
+    /// Whether its history had diverged from the primary's before.
+    diverged: bool,
+}
+
+impl SeenPromotion {
+    /// Whether this is the promoted node, and it connected with this name.
+    pub(in crate::model) fn is_of(&self, node: &Node, application_name: &str) -> bool {
+        self.had.node == node.name && self.application_name.eq_ignore_ascii_case(application_name)
+    }
+}
+
+/// Records which node a node follows, as the result of a command.
+pub fn set_upstream(model: &mut ModelMut, name: &NodeName, upstream: Option<&NodeName>) {
+    store_upstream(model, name, upstream);
+    if let Some(node) = model.group.node_mut(name) {
+        node.commanded_at = Some(model.shared.now);
+    }
+}
+
+/// Records that a command has made a node a standby of `upstream`, on that one's history.
+pub fn set_standby_of(model: &mut ModelMut, name: &NodeName, upstream: &NodeName) {
+    set_upstream(model, name, Some(upstream));
+    model.copy_history(name, upstream);
+    if let Some(sample) = model.node_mut(name).and_then(|node| node.sample.as_mut()) {
+        sample.role = Role::Standby;
+    }
+}
+
+fn store_upstream(model: &mut ModelMut, name: &NodeName, upstream: Option<&NodeName>) {
+    if let Some(node) = model.node_mut(name) {
+        node.upstream = upstream.cloned();
+        node.reported.forked = false;
+    }
+}
+
+/// Derives the cluster's shape from a node's new sample. `before`: the sample that it replaced.
+pub fn follow_sample(model: &mut ModelMut, name: &NodeName, before: Option<&Sample>) -> Vec<Effect> {
+    let Some(now) = model.node(name).and_then(|n| n.sample.as_ref()) else { return Vec::new() };
+    let (role, timeline, setup) = (now.role, now.timeline, now.setup.clone());
+    let is_ours = Some(now.system_identifier) == model.system_identifier;
+    if !is_ours && before.is_some_and(|b| Some(b.system_identifier) == model.system_identifier) {
+        report_other_system_identifier(model, name);
+    }
+    if let Some(before) = before.map(|b| (b.role, b.timeline)).filter(|b| *b != (role, timeline)) {
+        report_role_change(model, name, before, (role, timeline));
+    }
+    let mut effects = Vec::new();
+    match setup.filter(|_| model.shared.stage == LabStage::Live) {
+        Some(setup) => {
+            // A standby's history is found through its new upstream, and a promoted node's through its old one.
+            if role == Role::Standby {
+                effects.extend(follow_upstream(model, name, &setup));
+            }
+            if is_ours {
+                follow_history(model, name, &setup, before);
+            }
+            if role == Role::Primary {
+                effects.extend(follow_upstream(model, name, &setup));
+            }
+            report_rule_change(model, name, before);
+        }
+        // A promotion always starts a new timeline.
+        None if is_ours && role == Role::Primary && before.is_some_and(|b| b.timeline < timeline) => {
+            promotion::start_timeline(model, name, timeline, before.map(|b| b.timeline), None);
+        }
+        None => {}
+    }
+    model.seen_on(name, timeline);
+    effects.extend(follow_primary(model));
+    report_divergence(model, name);
+    report_second_primary(model, name);
+    effects
+}
+
+/// Whether a command is changing the node's role, upstream or data: its samples then show steps on the way.
+fn is_being_changed(model: Model, name: &NodeName) -> bool {
+    let changes = |command: &Command| {
+        let facts = command.facts();
+        let named = facts.names.first() == Some(name) || facts.creates.as_ref() == Some(name);
+        (named && (facts.repoints || facts.is_rejoin())) || facts.repoints_all()
+    };
+    is_handing_over(model) || model.active_commands().any(changes)
+}
+
+/// Whether a command is making another node the primary. An election that has chosen none isn't yet.
+fn is_handing_over(model: Model) -> bool {
+    let moves = |command: &Command| command.facts().primary_effect == PrimaryEffect::Changes;
+    let is_electing =
+        model.active_handover().is_some_and(|h| h.kind != HandoverKind::Switchover && h.elected.is_none());
+    model.is_promoting() || (!is_electing && model.active_commands().any(moves))
+}
+
+fn is_settled(model: Model, node: &Node) -> bool {
+    let is_recent = |at| node.sample_started_at().is_none_or(|began| began.ms_since(at) < SETTLE_MS);
+    !node.commanded_at.is_some_and(is_recent) && !is_being_changed(model, &node.name)
+}
+
+/// A node follows the node of its group that its `primary_conninfo` leads to.
+fn follow_upstream(model: &mut ModelMut, name: &NodeName, setup: &Setup) -> Option<Effect> {
+    let node = model.node(name)?;
+    let source = setup.source.as_ref();
+    let upstream = source.and_then(|s| s.peer.node.as_ref()).filter(|up| *up != name && model.node(up).is_some());
+    let astray = source.filter(|_| upstream.is_none()).map(|s| s.peer.address.clone());
+    let has_moved = node.upstream.as_ref() != upstream;
+    if (!has_moved && node.reported.astray == astray) || !is_settled(model.view(), node) {
+        return None;
+    }
+    model.node_mut(name)?.reported.astray = astray;
+    if let Some(source) = source {
+        let (tone, text) = describe_source(name, source, upstream);
+        model.log(Actor::Lab, tone, text);
+    }
+    has_moved.then(|| {
+        store_upstream(model, name, upstream);
+        // It doesn't stream from there yet, and the journal is to say when it does.
+        model.node_mut(name).iter_mut().for_each(|node| node.reported.link = "disconnected".to_owned());
+        Effect::Upstream(name.clone(), upstream.cloned())
+    })
+}
+
+fn describe_source(name: &NodeName, source: &Source, upstream: Option<&NodeName>) -> (Tone, String) {
+    let Source { peer, application_name, slot } = source;
+    let problem = match (upstream, &peer.node) {
+        (Some(upstream), _) => {
+            let slot = slot.as_ref().map_or("without a slot".to_owned(), |slot| format!("with the slot {slot}"));
+            let text = format!("{name} is set to follow {upstream}, as application_name {application_name}, {slot}");
+            return (Tone::Plain, text);
+        }
+        (None, Some(other)) if other == name => format!("its primary_conninfo leads to {name} itself"),
+        (None, Some(other)) => format!("its primary_conninfo leads to {other}, which is not in its cluster"),
+        (None, None) if peer.address.is_empty() => "it has no primary_conninfo".to_owned(),
+        (None, None) => format!("its primary_conninfo names {}, which is unknown to the lab", peer.address),
+    };
+    (Tone::Warn, format!("{name} is a standby of no node: {problem}"))
+}
+
+/// Follows a node's data to another history: when it was copied, or when it began a timeline.
+fn follow_history(model: &mut ModelMut, name: &NodeName, setup: &Setup, before: Option<&Sample>) {
+    let is_new_copy = before.and_then(|b| b.setup.as_ref()).is_some_and(|old| old.copy != setup.copy);
+    let is_unplaced = model.node(name).is_some_and(|node| node.history.is_none());
+    let is_copied = (is_new_copy || is_unplaced) && !is_being_changed(model.view(), name);
+    if is_copied {
+        place_copy(model, name, setup);
+    }
+    let before = before.filter(|_| !is_copied);
+    let Some(node) = model.node(name).filter(|n| n.is_primary()) else { return };
+    let Some(timeline) = node.sample.as_ref().map(|s| s.timeline) else { return };
+    let known = node.history.and_then(|at| model.timelines.get(at)).map(|t| t.id);
+    let began = known.is_some_and(|id| id < timeline) || before.is_some_and(|b| b.timeline < timeline);
+    let as_standby = before.filter(|b| b.role == Role::Standby);
+    // Without `standby.signal` a standby starts as a primary on its old timeline. That is a slip, unless it replaces a primary.
+    let replaces = as_standby.is_some() && !model.primary_node().is_some_and(Node::is_responding);
+    if (began || replaces) && model.primary.as_ref() != Some(name) {
+        let had = PollAnswer {
+            node: name.clone(),
+            timeline: known
+                .into_iter()
+                .chain(as_standby.map(|b| b.timeline))
+                .filter(|id| *id < timeline)
+                .max()
+                .unwrap_or(timeline),
+            wal: setup.fork.filter(|_| began).max(as_standby.map(|b| b.wal)).unwrap_or_default(),
+        };
+        let diverged = model.has_diverged_from_primary(node);
+        let source = as_standby.and_then(|b| b.setup.as_ref()?.source.as_ref());
+        let application_name = source.map_or_else(|| name.to_string(), |s| s.application_name.clone());
+        model.group.seen_promotion = Some(SeenPromotion { had, application_name, at: model.shared.now, diverged });
+    }
+    if began {
+        promotion::start_timeline(model, name, timeline, before.map(|b| b.timeline), setup.fork);
+    }
+}
+
+/// A copy has the history of the server that it follows, else of the primary, up to its own timeline.
+fn place_copy(model: &mut ModelMut, name: &NodeName, setup: &Setup) {
+    let Some((node, sample)) = model.node(name).and_then(|n| Some((n, n.sample.as_ref()?))) else { return };
+    let others = model.upstream_of(node).into_iter().chain(model.primary_node()).chain(model.rival_primaries());
+    let Some(source) = others.into_iter().find(|n| n.name != *name && n.history.is_some()) else { return };
+    let history = model.history_of(source).into_iter().rfind(|entry| entry.id <= sample.timeline).map(|e| e.index);
+    let role = if node.is_standby() { "a standby" } else { "a primary, as it has no standby.signal" };
+    let text = match &setup.copy {
+        Some(copy) if copy.rewound => {
+            format!("{name} was rewound by pg_rewind, which discarded what only {name} had. It runs as {role}")
+        }
+        Some(_) => format!("{name} has started from a base backup. It runs as {role}"),
+        None => format!("{name} has started from a copy of the cluster's files. It runs as {role}"),
+    };
+    model.log(Actor::Lab, Tone::Plain, text);
+    model.set_history(name, history);
+    model.forget_replaced_data(name);
+}
+
+/// The lab's primary is the node that was promoted last. If that one is a standby again, it is the only primary that runs.
+pub fn follow_primary(model: &mut ModelMut) -> Vec<Effect> {
+    let is_demoted = |node: &&Node| node.setup().is_some() && node.is_standby() && is_settled(model.view(), node);
+    let demoted = model.primary_node().filter(is_demoted).map(|node| node.name.clone());
+    let is_open = model.seen_promotion.is_some() || demoted.is_some() || model.primary.is_none();
+    if !is_open || model.shared.stage != LabStage::Live || model.shared.is_resetting() || is_handing_over(model.view())
+    {
+        return Vec::new();
+    }
+    if let Some(seen) = model.seen_promotion.clone() {
+        return adopt_promoted(model, &seen);
+    }
+    let runs = |n: &&Node| n.accepts_writes() && model.has_own_system_identifier(n);
+    let running: Vec<NodeName> = model.nodes.iter().filter(runs).map(|n| n.name.clone()).collect();
+    if let Some(name) = running.first() {
+        model.log(Actor::Lab, Tone::Warn, format!("{name} accepts writes, and becomes the lab's primary"));
+        return promotion::become_primary(model, name, Some(format!("{name} became the primary without an election")));
+    }
+    let Some(old) = demoted else { return Vec::new() };
+    model.log(Actor::Lab, Tone::Warn, format!("{old} is a standby now: there is no primary until one is promoted"));
+    (model.primary, model.sampled_rule) = (None, None);
+    vec![Effect::Heartbeat(None)]
+}
+
+/// Whether the promotion lost guaranteed writes depends on what the other standbys have: it waits for their next samples.
+fn adopt_promoted(model: &mut ModelMut, seen: &SeenPromotion) -> Vec<Effect> {
+    let name = &seen.had.node;
+    let Some(node) = model.node(name).filter(|n| n.is_primary()) else {
+        model.seen_promotion = None;
+        return Vec::new();
+    };
+    let since = model.primary_node().filter(|old| old.is_down()).map_or(seen.at, |old| old.state_since.min(seen.at));
+    let is_outdated = |n: &Node| n.is_standby() && n.is_responding() && n.sample_started_at() < Some(since);
+    if model.nodes.iter().any(is_outdated) {
+        return Vec::new();
+    }
+    let loss_risk = match &model.primary {
+        Some(old) if seen.diverged => Some(format!("{name} is on another history than {old}")),
+        Some(_) => model.promotion_loss_risk(name, Some(&seen.had)),
+        None => Some(format!("{name} became the primary without an election")),
+    };
+    let (timeline, fork) = (node.sample.as_ref().map_or(0, |s| s.timeline), node.setup().and_then(|s| s.fork));
+    let (tone, text) = model.describe_promotion(name, timeline, fork, node.sync_rule_text().unwrap_or_default());
+    let risk = loss_risk.as_ref().map_or(String::new(), |why| format!(". Acknowledged writes may be lost: {why}"));
+    model.log(Actor::Lab, tone, text + &risk);
+    promotion::become_primary(model, name, loss_risk)
+}
+
+/// Reports a synchronous rule that no command has set.
+fn report_rule_change(model: &mut ModelMut, name: &NodeName, before: Option<&Sample>) {
+    let Some(node) = model.node(name).filter(|n| n.is_primary()) else { return };
+    let was = before.filter(|b| b.role == Role::Primary).map(|b| b.settings.synchronous_standby_names.as_str());
+    let Some((_, rule)) = was.zip(node.sync_rule_text()).filter(|(was, rule)| was != rule) else { return };
+    let view = model.view();
+    if !is_settled(view, node) || view.active_commands().any(|c| c.facts().configures || c.facts().cuts_links) {
+        return;
+    }
+    let text = match rule.trim() {
+        "" => format!("the rule on {name} is off now: commits return when {name} has flushed them"),
+        rule if model.write_target_name() == Some(name) => {
+            format!("the rule on {name} is {rule} now. {}", view.describe_rule())
+        }
+        rule => format!("the rule on {name} is {rule} now"),
+    };
+    model.log(Actor::Lab, Tone::Plain, text);
+}
+
+fn report_role_change(model: &mut ModelMut, name: &NodeName, before: (Role, u32), after: (Role, u32)) {
+    let text = match (before, after) {
+        ((Role::Standby, _), (Role::Primary, tl)) => format!("{name} says that it is a primary now, on timeline {tl}"),
+        ((Role::Primary, _), (Role::Standby, tl)) => format!("{name} says that it is a standby now, on timeline {tl}"),
+        ((_, old), (_, new)) => format!("{name} went from timeline {old} to {new}"),
+    };
+    model.log(Actor::Lab, Tone::Plain, text);
+}
+
+/// A server may silently initialise an empty data directory and continue as if nothing had happened (facts, "What a failover loses").
+fn report_other_system_identifier(model: &mut ModelMut, name: &NodeName) {
+    let text = format!(
+        "{name} is another cluster now: its system identifier has changed, so its data directory was reinitialised outside \
+         the lab. Writes can no longer be verified; `reset` rebuilds the lab"
+    );
+    model.log(Actor::Lab, Tone::Bad, text.clone());
+    model.foreign_node.get_or_insert(text);
+}
+
+/// The standby's log may say nothing: with equal timeline numbers PostgreSQL may stream for good, though the standby has diverged.
+fn report_divergence(model: &mut ModelMut, name: &NodeName) {
+    let Some(node) = model.node(name).filter(|n| !n.reported.forked && n.is_standby()) else { return };
+    let Some(upstream) = model.upstream_of(node) else { return };
+    if model.view().pending_start_of(name).is_some() || !model.has_diverged_from(node, upstream) {
+        return;
+    }
+    let text = wording::describe_diverged_standby(model.view(), name, &upstream.name);
+    if let Some(node) = model.node_mut(name) {
+        node.reported.forked = true;
+    }
+    model.log(Actor::Lab, Tone::Bad, text);
+}
+
+/// Reports a second primary once; not during a handover, when the last sample may be outdated.
+fn report_second_primary(model: &mut ModelMut, name: &NodeName) {
+    let moving = model.view().primary_may_change() || model.seen_promotion.is_some();
+    let rival =
+        model.split_brain_primaries().is_some_and(|all| all.contains(&name) && model.primary.as_ref() != Some(name));
+    let Some(node) = model.node_mut(name).filter(|_| !moving) else { return };
+    if std::mem::replace(&mut node.reported.rival, rival) || !rival {
+        return;
+    }
+    let primary_name = model.primary.as_ref().map_or("no other", NodeName::as_str);
+    let text = format!(
+        "{name} is a primary too, alongside {primary_name}: two histories diverge, and each may acknowledge what the other \
+         lacks. `fence {name}` ends one of them; `verify` says which rows only one of them has"
+    );
+    model.log(Actor::Lab, Tone::Bad, text);
+}
+
+impl ModelMut<'_> {
+    /// A node has another server's data and settings now: the rows that only it had are gone, and the last verification must not report them.
+    pub(in crate::model) fn forget_replaced_data(&mut self, name: &NodeName) {
+        if let Some(node) = self.node_mut(name) {
+            (node.shortfall, node.reported.forked) = (None, false);
+        }
+        let read = self.verification.take();
+        self.verification = read.and_then(|v| v.without_node(name, self.primary.as_ref()));
+    }
+}

@@ -1,0 +1,63 @@
+//! Reads the parts of a sample that say how a server is set up.
+
+use tokio_postgres::Row;
+
+use crate::model::nodes::setup::{DataCopy, SampledSubscription, Source};
+use crate::model::{Lsn, escape_control_chars};
+use crate::pg::conninfo::Conninfo;
+use crate::pg::control::ControlError;
+use crate::pg::control::record::RecordFields;
+use crate::pg::control::sample::{column_value, sanitized_column};
+use crate::pg::control::session::ControlSession;
+use crate::pg::sql;
+
+/// The `application_name` of a standby that sets none, and has no `cluster_name` (manual, "Replication", `synchronous_standby_names`).
+const DEFAULT_NAME: &str = "walreceiver";
+
+/// From the row of [`sql::DEFAULT_SYNCHRONOUS_COMMIT`].
+pub(super) fn read_source(row: &Row) -> Result<Source, ControlError> {
+    let setting = |column| sanitized_column(row, column).map(|text| Some(text).filter(|text| !text.is_empty()));
+    let Conninfo { peer, application_name } = Conninfo::parse(column_value(row, 1)?);
+    let application_name = application_name.or(setting(3)?).unwrap_or_else(|| DEFAULT_NAME.to_owned());
+    Ok(Source { peer, application_name, slot: setting(2)? })
+}
+
+/// Where a primary's timeline forked off. Its history file is read once.
+pub(super) async fn fork_point(session: &ControlSession, timeline: u32) -> Result<Option<Lsn>, ControlError> {
+    let known = session.cache().fork.filter(|(of, _)| *of == timeline);
+    if known.is_some() || timeline == 1 {
+        return Ok(known.and_then(|(_, fork)| fork));
+    }
+    let lines = session.query_first_column(&sql::read_timeline_history(timeline)).await?;
+    let fork = lines.last().and_then(|line| parse_history_line(line)).map(|(_, at)| at);
+    session.cache().fork = Some((timeline, fork));
+    Ok(fork)
+}
+
+/// A line of a history file: an ancestor, and where it was left.
+pub(super) fn parse_history_line(line: &str) -> Option<(u32, Lsn)> {
+    let mut fields = line.split_whitespace();
+    Some((fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
+}
+
+pub(super) fn parse_backup_label(text: &str) -> DataCopy {
+    let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default().trim();
+    let location = field("START WAL LOCATION:").split(' ').next().unwrap_or_default();
+    let started = escape_control_chars(&format!("{} {location}", field("START TIME:")));
+    DataCopy { rewound: field("BACKUP METHOD:") == "pg_rewind", started }
+}
+
+pub(super) fn parse_subscription(text: &str) -> Result<SampledSubscription, ControlError> {
+    // The row has a connection string, and perhaps a password: an error must not quote it.
+    let malformed = |_| ControlError::Malformed("malformed subscription in a sample".to_owned());
+    let mut row = RecordFields::parse(text).map_err(malformed)?;
+    Ok(SampledSubscription {
+        name: row.next_sanitized_text()?,
+        database: row.next_sanitized_text()?,
+        publisher: Conninfo::parse(&row.next_text()?.unwrap_or_default()).peer,
+        enabled: row.next_bool()? == Some(true),
+        receives: row.next_bool()? == Some(true),
+        copies: row.next_bool()? == Some(true),
+        errors: row.parse_next()?.unwrap_or_default(),
+    })
+}
