@@ -73,7 +73,7 @@ impl RuleWindow {
         self.kind = (self.kind + by) % 3;
         if let Some(server) = model.write_target_name().filter(|_| self.edited_rule().is_none()) {
             for (name, listed) in &mut self.names {
-                *listed = model.node_by_application_name(name).is_some_and(|node| node.follows(server));
+                *listed = model.nodes.iter().any(|node| node.connects_as(name) && node.follows(server));
             }
         }
     }
