@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers, MouseButton, MouseEvent, MouseEventKind};
 
+use crate::model::NodeName;
 use crate::model::commands::Command;
 use crate::model::lab::messages::Playback;
 
@@ -164,6 +165,8 @@ pub enum Intent {
     Eject(String),
     /// Let browsers see the lab at this address. `off` ends that; without an address it is asked for, or shown.
     Share(String),
+    /// Give the keys to this node's shell, and start it unless it is running.
+    Shell(NodeName),
     /// Toggle this pair's "stuck" signal to the teacher.
     Stuck,
     Suspend,

@@ -39,6 +39,7 @@ mod reads;
 mod replication;
 mod rows;
 mod rule_text;
+pub mod shell;
 mod slots;
 pub mod start_menu;
 mod startup;
@@ -122,7 +123,10 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
             past::draw_key_hints(buf, screen.hints, past, &view.theme);
             past::draw_time_bar(buf, screen.timeline, past, &view.theme);
         }
-        None => hints::render(buf, screen.hints, model, view),
+        None => match view.focused_shell() {
+            Some(shell) => shell::draw_key_hints(buf, screen.hints, shell, model, view),
+            None => hints::render(buf, screen.hints, model, view),
+        },
     }
     for window in &view.windows {
         window.draw(buf, model, view);
@@ -143,6 +147,7 @@ fn draw_panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) {
         Panel::Commits => commits::render(buf, area, model, view),
         Panel::Words => rule_text::render(buf, area, model, view),
         Panel::Lesson => lesson::render(buf, area, model, view),
+        Panel::Shell => shell::render(buf, area, model, view),
         Panel::Writes => framed(title_with_group_name(&writes::title(model), model), writes::render),
         Panel::Reads => framed(title_with_group_name(&reads::title(model), model), reads::render),
         Panel::Compared => framed(comparison::title(model), comparison::render),

@@ -30,6 +30,8 @@ use crate::ui::windows::share::ShareWindow;
 
 pub(super) mod inputs;
 pub(super) mod screen;
+mod shell_keys;
+mod shells;
 pub(super) mod suspend;
 pub(super) mod tty;
 
@@ -161,6 +163,9 @@ impl<R: Runtime> LiveScreen<'_, R> {
             Some(Intent::Past) => self.apply_playback_control(None),
             Some(Intent::Seek(control)) => self.apply_playback_control(Some(control)),
             Some(Intent::Share(address)) => self.share_or_prompt_for_address(&address),
+            Some(Intent::Shell(node)) => {
+                self.screen.shells.enter(&self.session.context.id, node, lab, &mut self.screen.view);
+            }
             Some(Intent::Stuck) => self.session.classroom.toggle_stuck_flag(),
             Some(Intent::Quit(how)) => return Ok(Some(how)),
             _ => {}

@@ -72,6 +72,8 @@ pub const TABLE: &[KeyBinding] = &[
     Node.new_binding(&[C('i')], "SQL", Open(|m, v| Ok(Box::new(SqlWindow::new(selected_node_name(m, v)?)))))
         .hint(16)
         .help("run SQL on it"),
+    Node.new_binding(&[C('$')], "shell", Send(super::shell::open_on_selected_node))
+        .help("a shell on it, in a pane; Ctrl-] leaves the shell running"),
     Node.new_binding(&[C('e')], "files", Send(FilesWindow::open))
         .help("which lines of its files differ from PostgreSQL's defaults, and what each means"),
     Node.new_binding(&[C('L')], "logs", Open(|m, v| Ok(Box::new(LogsWindow::new(selected_node_name(m, v)?, false)))))

@@ -23,7 +23,9 @@ impl View {
         // Refuse action keys before consulting the model: being in the past is the main reason.
         let is_action = key.and_then(binding_for).is_some_and(|row| matches!(row.handler, KeyHandler::Action(_)));
         let intent = if is_action { None } else { self.input(lab, input) };
-        if is_action || matches!(intent, Some(Intent::Command(_) | Intent::Play(_) | Intent::Share(_))) {
+        if is_action
+            || matches!(intent, Some(Intent::Command(_) | Intent::Play(_) | Intent::Share(_) | Intent::Shell(_)))
+        {
             let why = if live { "this is the past: t returns to now" } else { "a recording can't be changed" };
             return self.show_refusal(why);
         }
@@ -31,6 +33,9 @@ impl View {
     }
 
     fn input(&mut self, lab: &Lab, input: KeyInput) -> Option<Intent> {
+        if self.handle_wheel_near_shell(lab, &input) {
+            return None;
+        }
         match input {
             KeyInput::Resized(w, h) => self.size = (w, h),
             KeyInput::Click(x, y) if self.windows.is_empty() => self.handle_click(lab, x, y),

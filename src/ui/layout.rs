@@ -25,6 +25,13 @@ const ABOVE_CHARTS: u16 = 6;
 /// From this width on the journal has a pane next to the lesson.
 const SIDE_BY_SIDE_WIDTH: u16 = 150;
 
+/// Lines of the shell pane with its title, at least: while it has the keys, and while it hasn't.
+const SHELL_FOCUSED: u16 = 7;
+const SHELL_UNFOCUSED: u16 = 3;
+
+/// Columns that the commands of a lesson are written for.
+const COMMAND_WIDTH: u16 = 80;
+
 /// The whole screen.
 pub(super) struct ScreenLayout {
     /// What runs, the rule, the clock.
@@ -66,6 +73,7 @@ pub(super) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayo
             all.place_panel(Panel::Cluster, body);
         }
         _ if view.zoom || view.large => all.place_panel(view.focus, body),
+        _ if view.shown_shell().is_some() => all.lay_out_with_shell(body),
         (110.., 30..) => all.lay_out_wide(body),
         (78.., 20..) if lesson => all.lay_out_medium_with_lesson(body),
         (78.., 20..) => all.lay_out_medium(body),
@@ -235,6 +243,43 @@ impl PaneAllocator<'_> {
         let (cluster, right) = split_columns(area, area.width * if self.has_groups() { 43 } else { 45 } / 100);
         self.place_panel(Panel::Cluster, cluster);
         right
+    }
+
+    /// The cluster, the lesson and the shell. The focused shell's size doesn't depend on the text, so that its programs rarely redraw.
+    fn lay_out_with_shell(&mut self, body: Rect) {
+        use Panel as P;
+        let (lesson, nodes) = (self.view.has_lesson(self.model), self.model.nodes.len() as u16);
+        let is_stacked = lesson && body.width < 2 * COMMAND_WIDTH;
+        let is_tight = is_stacked && body.height < 28;
+        let lines = match (is_tight, is_stacked) {
+            (true, _) => (nodes + 2).min(body.height / 3),
+            (false, true) => (nodes * 2 + 2).clamp(6, body.height / 3),
+            (false, false) => body.height * 40 / 100,
+        };
+        let (upper, rest) = split_rows(body, lines);
+        if is_tight || body.width < 78 {
+            self.place_panel(P::Cluster, upper);
+        } else {
+            let right = self.place_cluster_at_left(upper);
+            self.place_tabbed_panels(&[P::Replication, P::Commits, P::Words, P::Writes, P::Slots, P::Journal], right);
+        }
+        if !is_stacked {
+            let (text, shell) = split_columns(rest, if lesson { COMMAND_WIDTH.max(body.width * 40 / 100) } else { 0 });
+            if lesson {
+                self.place_panel(P::Lesson, text);
+            }
+            return self.place_panel(P::Shell, shell);
+        }
+        // The shell's title lies on the lesson's lower border; on a small screen the lesson's upper border is the cluster's lower one.
+        let rest = skip_top_rows(body, lines.saturating_sub(u16::from(is_tight)));
+        let shell = if is_tight { rest.height * 42 / 100 } else { rest.height / 2 };
+        let mut text = rest.height.saturating_sub(shell.max(SHELL_FOCUSED.min(rest.height / 2)));
+        if self.view.focus != P::Shell {
+            let page = top_rows(rest, (rest.height + 1).saturating_sub(SHELL_UNFOCUSED));
+            text = text.max(lesson::needed_height(page, self.model, self.view).min(page.height).saturating_sub(1));
+        }
+        self.place_panel(P::Lesson, top_rows(rest, text + 1));
+        self.place_panel(P::Shell, skip_top_rows(rest, text));
     }
 
     fn lay_out_for_projector(&mut self, body: Rect) {

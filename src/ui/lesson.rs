@@ -80,6 +80,11 @@ pub(super) fn next_page_start(area: Rect, model: Model, view: &View) -> Option<u
     (page.lines_below_page() > 0).then(|| page.first + page_scroll_lines(usize::from(page.text.height)))
 }
 
+/// The first line of the text that is shown in this area.
+pub(super) fn first_line_shown(area: Rect, model: Model, view: &View) -> usize {
+    model.shared.script.as_ref().map_or(0, |script| LessonPage::of(area, script, model, view).first)
+}
+
 /// How far a page scrolls: two lines are seen again.
 fn page_scroll_lines(height: usize) -> usize {
     height.saturating_sub(2).max(1)
@@ -196,6 +201,8 @@ fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], vi
     match (script.fatal_step_index(), script.reread) {
         (Some(at), None) => lines.extend(failed_step_lines(script, at, width, theme)),
         (None, None) if script.is_over() => lines.extend(finished_lesson_lines(script, width, view)),
+        // The keys of a task don't apply in the shell, and its text needs the line.
+        (None, None) if view.focused_shell().is_some() && !script.current_goal_conditions().is_empty() => {}
         _ => lines.extend(next::next_action_lines(script, model, width, view)),
     }
     let spare = spare_lines(text, usize::from(height), lines.len()).min(if height < 14 { 3 } else { 6 });

@@ -13,6 +13,7 @@ use crate::model::lessons::script::{HighlightTarget, ScreenPart, Script};
 use crate::model::{Lab, Model, Node, NodeName, Stamp};
 use crate::ui::bindings::actions::why_next_step_is_blocked;
 use crate::ui::class::{ClassStatus, Schedule};
+use crate::ui::shell::ShellPane;
 use crate::ui::theme::{ColourMode, Glyphs, Shade, Theme};
 use crate::ui::windows::input_line::InputLine;
 
@@ -43,6 +44,8 @@ pub enum Panel {
     /// What happened.
     Journal,
     Lesson,
+    /// A node's shell. It takes all keys, so Tab skips it: it is not in [`Self::ALL`].
+    Shell,
 }
 
 impl Panel {
@@ -122,6 +125,7 @@ impl Panel {
             Self::Slots => "Slots and disk",
             Self::Journal => "Journal",
             Self::Lesson => "Lesson",
+            Self::Shell => "Shell",
         }
     }
 }
@@ -236,6 +240,8 @@ pub struct View {
     pub commands: Vec<String>,
     /// Why the lesson last refused to continue: the toast that says so goes when the reason does.
     pub next_step_refusal: Option<String>,
+    /// The shells that are open.
+    pub shell: ShellPane,
     /// The answer to the last key.
     pub toast: Option<Toast>,
     /// The moment shown, while it is in the past.
@@ -294,11 +300,14 @@ impl View {
         }
     }
 
-    /// Copies the selected group, node and panel from another view. A page has no panel for the lesson.
+    /// Copies the selected group, node and panel from another view. A page has no panel for the lesson, and never a shell.
     pub fn copy_focus_from(&mut self, other: &Self) {
         (self.group, self.node, self.recent) = (other.group, other.node.clone(), other.recent.clone());
-        (self.focus, self.zoom) =
-            if other.focus == Panel::Lesson { (Panel::Cluster, false) } else { (other.focus, other.zoom) };
+        (self.focus, self.zoom) = if matches!(other.focus, Panel::Lesson | Panel::Shell) {
+            (Panel::Cluster, false)
+        } else {
+            (other.focus, other.zoom)
+        };
     }
 
     pub fn focus_on(&mut self, panel: Panel) {
@@ -361,7 +370,7 @@ impl View {
             (self.group, self.node) = (group, None);
         }
         let mut parts = marked.iter().filter_map(Panel::for_highlight);
-        let has_own_pane = matches!(self.focus, Panel::Cluster | Panel::Lesson);
+        let has_own_pane = matches!(self.focus, Panel::Cluster | Panel::Lesson | Panel::Shell);
         if let Some(part) = parts.next().filter(|_| !has_own_pane && !parts.any(|part| part == self.focus)) {
             self.focus_on(part);
         }

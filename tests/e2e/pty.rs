@@ -4,6 +4,7 @@ mod exit;
 mod jobs;
 mod leftovers;
 mod lessons;
+mod shell_pane;
 mod stalled;
 
 use std::time::{Duration, Instant};

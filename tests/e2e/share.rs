@@ -85,7 +85,7 @@ impl Shared {
     }
 
     /// All events from the first one on, each with the screen that it makes, until one has this text.
-    fn sent_until(&self, wanted: &str) -> String {
+    pub fn sent_until(&self, wanted: &str) -> String {
         let (mut all, mut cells) = (String::new(), vec![' '; 80 * 30]);
         for line in BufReader::new(self.ask("GET /WORD/events/0", "127.0.0.1", "")).lines().take(3_000) {
             let line = line.unwrap();

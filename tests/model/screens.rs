@@ -4,6 +4,7 @@ mod colours;
 mod keys;
 mod menus;
 mod sandbox;
+mod shell;
 mod texts;
 
 use std::sync::LazyLock;

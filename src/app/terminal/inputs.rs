@@ -34,6 +34,8 @@ pub enum InputEvent {
     Event(Event),
     /// Printable keys that came at once, like pasted text.
     Burst(String),
+    /// Printable keys right after an Escape. For the lab that is Alt with a key; an editor in the shell pane needs them.
+    AfterEscape(String),
 }
 
 /// Unconsumed input. One queue per process, as there is one terminal: input between two screens goes to the next one.
@@ -145,8 +147,7 @@ impl KeyTiming {
         if first.is_some() && soon(self.escaped, ESCAPE_TIMEOUT) {
             events.nth(text.chars().count() - 1);
             self.escaped = Some(now);
-            let alt = KeyEvent::new(KeyCode::Null, KeyModifiers::ALT);
-            self.ready.push_back(Ok(InputEvent::Event(Event::Key(alt))));
+            self.ready.push_back(Ok(InputEvent::AfterEscape(text)));
         } else if many || (first.is_some() && soon(self.burst, PASTE_CHUNK_GAP)) {
             events.nth(text.chars().count() - 1);
             self.burst = Some(now);
@@ -198,7 +199,7 @@ mod tests {
         }
         let describe = |typed: io::Result<InputEvent>| match typed.unwrap() {
             InputEvent::Burst(text) => format!("burst {text:?}"),
-            InputEvent::Event(Event::Key(key)) if key.modifiers == KeyModifiers::ALT => "alt".to_owned(),
+            InputEvent::AfterEscape(_) => "alt".to_owned(),
             InputEvent::Event(Event::Key(key)) => key.code.to_string(),
             InputEvent::Event(other) => format!("{other:?}"),
         };
@@ -220,16 +221,12 @@ mod tests {
         tokio::time::sleep(Duration::from_secs(2)).await;
         let mut received = Vec::new();
         for _ in 0..3 {
-            let InputEvent::Event(Event::Key(key)) = QUEUE.next_event().await.expect("a key") else {
-                panic!("a burst")
-            };
-            received.push((key.code, key.modifiers));
+            received.push(QUEUE.next_event().await.expect("a key"));
             // It draws meanwhile.
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
-        let none = KeyModifiers::NONE;
-        let alt = (KeyCode::Null, KeyModifiers::ALT);
-        assert_eq!(received, [(KeyCode::Esc, none), alt, (KeyCode::Char('f'), none)]);
+        let alt = InputEvent::AfterEscape("k".to_owned());
+        assert_eq!(received, [InputEvent::Event(key(KeyCode::Esc)), alt, InputEvent::Event(key(KeyCode::Char('f')))]);
         drop(type_in);
         for _ in 0..2 {
             let end = timeout(Duration::from_secs(1), QUEUE.next_event()).await;

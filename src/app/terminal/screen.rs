@@ -17,10 +17,11 @@ use ratatui::{Frame, Terminal};
 use crate::app::cmd::eject;
 use crate::app::signals::{self, ShutdownSignal};
 use crate::app::terminal::inputs::{InputEvent, InputReader};
+use crate::app::terminal::shells::Shells;
 use crate::app::terminal::suspend::{self, JobControl, JobEvent};
 use crate::app::terminal::tty::Tty;
 use crate::cli::{EarlyExit, GlobalOptions, exit};
-use crate::keys::{self, Intent, KeyInput};
+use crate::keys::{self, Intent, Key, KeyInput};
 use crate::model::Lab;
 use crate::model::lab::journal::Tone;
 use crate::ui::{self, ColourMode, Glyphs, Shade, View};
@@ -31,6 +32,7 @@ const HANGUP: EarlyExit = EarlyExit(exit::HUNG_UP);
 /// The terminal is restored on drop, also after a panic.
 pub struct Screen {
     pub view: View,
+    pub shells: Shells,
     terminal: Terminal<CrosstermBackend<BufWriter<Tty>>>,
     tty: Tty,
     inputs: InputReader,
@@ -54,7 +56,8 @@ impl Screen {
         set_up_terminal(&tty).wrap_err("can't set up the terminal")?;
         let terminal = Terminal::new(CrosstermBackend::new(BufWriter::new(tty.clone())))?;
         let (view, inputs, jobs) = (view_from_options(common), InputReader::start(), JobControl::start());
-        let mut screen = Self { view, terminal, tty, inputs, jobs, suspended: false, is_behind: false };
+        let mut screen =
+            Self { view, shells: Shells::default(), terminal, tty, inputs, jobs, suspended: false, is_behind: false };
         screen.view.size = screen.size();
         Ok(screen)
     }
@@ -69,6 +72,8 @@ impl Screen {
         loop {
             tokio::select! {
                 typed = self.inputs.next_event() => match typed? {
+                    typed if self.shells.handle_input(&typed, &mut self.view) => return Some(self.resize_input()),
+                    InputEvent::AfterEscape(_) => return Some(KeyInput::Key(Key::Other)),
                     InputEvent::Burst(text) => return Some(KeyInput::Burst(text)),
                     InputEvent::Event(event) => {
                         if let Some(input) = keys::from_event(&event) {
@@ -76,6 +81,7 @@ impl Screen {
                         }
                     }
                 },
+                () = self.shells.update_view(&mut self.view) => return Some(self.resize_input()),
                 job = self.jobs.next_signal() => match job {
                     JobEvent::Stop => self.suspend_process().ok()?,
                     JobEvent::Continue => {
@@ -129,6 +135,7 @@ impl Screen {
 
     pub fn draw_lab(&mut self, lab: &Lab) -> Result<()> {
         self.view.sync_with_lesson(lab);
+        self.shells.sync_with_layout(lab, &mut self.view);
         self.draw(|frame, view| ui::render(frame, lab, view))
     }
 

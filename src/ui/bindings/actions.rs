@@ -319,7 +319,7 @@ pub fn close_zoom_or_reset_focus(_: &Lab, view: &mut View) {
         view.large = false;
     } else if view.journal.is_some() {
         view.journal = None;
-    } else if view.focus != Panel::Cluster {
+    } else if view.shell.shown.take().is_some() || view.focus != Panel::Cluster {
         view.focus_on(Panel::Cluster);
     } else {
         view.node = None;

@@ -1,0 +1,94 @@
+//! What input means while a shell has the keys: nearly all of it is encoded again as a terminal of type [`TERM`] sends it.
+
+use crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
+
+use crate::app::terminal::inputs::InputEvent;
+
+/// The terminal type that programs in the pane are told. That of xterm promises sequences that the emulator lacks.
+pub const TERM: &str = "screen-256color";
+
+/// The meaning of an input in the pane.
+#[derive(Debug, PartialEq, Eq)]
+pub enum ShellInput {
+    /// Bytes for the shell.
+    Send(Vec<u8>),
+    /// Give the keys back to the lab.
+    Leave,
+    /// Maximise the pane, or restore it.
+    Zoom,
+    /// Show so many pages of older output; negative is newer.
+    ScrollBack(isize),
+    /// Scroll the lesson's text down by so many lines; negative is up.
+    ScrollLesson(isize),
+}
+
+/// None for the mouse and for resizing, which the lab handles.
+pub fn interpret(input: &InputEvent, terminal: &vt100::Screen) -> Option<ShellInput> {
+    let as_typed = |text: &str| text.replace("\r\n", "\r").replace('\n', "\r");
+    let text = match input {
+        InputEvent::Burst(text) | InputEvent::AfterEscape(text) => as_typed(text),
+        // An escape in the text could end the paste early, and the rest would run.
+        InputEvent::Event(Event::Paste(text)) if terminal.bracketed_paste() => {
+            format!("\x1b[200~{}\x1b[201~", as_typed(text).replace('\x1b', ""))
+        }
+        InputEvent::Event(Event::Paste(text)) => as_typed(text),
+        InputEvent::Event(Event::Key(key)) if key.kind != KeyEventKind::Release => match pane_key(key, terminal) {
+            Some(own) => return Some(own),
+            None => encode_key(key, terminal.application_cursor()),
+        },
+        InputEvent::Event(_) => return None,
+    };
+    Some(ShellInput::Send(text.into_bytes()))
+}
+
+/// The pane's own keys. A full-screen program gets those that scroll by pages.
+fn pane_key(key: &KeyEvent, terminal: &vt100::Screen) -> Option<ShellInput> {
+    Some(match key.code {
+        // Terminals send the same byte for Ctrl-] and Ctrl-5, and crossterm reports the latter.
+        KeyCode::Char(']' | '5') if key.modifiers.contains(KeyModifiers::CONTROL) => ShellInput::Leave,
+        KeyCode::F(12) => ShellInput::Leave,
+        KeyCode::F(9) => ShellInput::Zoom,
+        KeyCode::Up if key.modifiers == KeyModifiers::SHIFT => ShellInput::ScrollLesson(-1),
+        KeyCode::Down if key.modifiers == KeyModifiers::SHIFT => ShellInput::ScrollLesson(1),
+        KeyCode::PageUp if !terminal.alternate_screen() => ShellInput::ScrollBack(1),
+        KeyCode::PageDown if !terminal.alternate_screen() => ShellInput::ScrollBack(-1),
+        _ => return None,
+    })
+}
+
+/// Empty for a key that a terminal has no code for.
+fn encode_key(key: &KeyEvent, application_cursor: bool) -> String {
+    let [shift, alt, ctrl] =
+        [KeyModifiers::SHIFT, KeyModifiers::ALT, KeyModifiers::CONTROL].map(|m| key.modifiers.contains(m));
+    let modifiers = 1 + u8::from(shift) + 2 * u8::from(alt) + 4 * u8::from(ctrl);
+    let plain = |c: char| if alt { format!("\x1b{c}") } else { c.to_string() };
+    let lettered = |letter: char, is_application: bool| match modifiers {
+        1 if is_application => format!("\x1bO{letter}"),
+        1 => format!("\x1b[{letter}"),
+        _ => format!("\x1b[1;{modifiers}{letter}"),
+    };
+    let numbered = |n: u8| if modifiers == 1 { format!("\x1b[{n}~") } else { format!("\x1b[{n};{modifiers}~") };
+    match key.code {
+        KeyCode::Char(c @ '4'..='7') if ctrl => plain(char::from(c as u8 - b'4' + 0x1c)),
+        KeyCode::Char(c) if ctrl && c.is_ascii() => plain(char::from(c as u8 & 0x1f)),
+        KeyCode::Char(c) => plain(c),
+        KeyCode::Enter => plain('\r'),
+        KeyCode::Tab => plain('\t'),
+        KeyCode::Backspace => plain('\x7f'),
+        KeyCode::Esc => plain('\x1b'),
+        KeyCode::BackTab => "\x1b[Z".to_owned(),
+        KeyCode::Up => lettered('A', application_cursor),
+        KeyCode::Down => lettered('B', application_cursor),
+        KeyCode::Right => lettered('C', application_cursor),
+        KeyCode::Left => lettered('D', application_cursor),
+        KeyCode::Home => numbered(1),
+        KeyCode::Insert => numbered(2),
+        KeyCode::Delete => numbered(3),
+        KeyCode::End => numbered(4),
+        KeyCode::PageUp => numbered(5),
+        KeyCode::PageDown => numbered(6),
+        KeyCode::F(n @ 1..=4) => lettered(char::from(b'O' + n), true),
+        KeyCode::F(n @ 5..=12) => numbered([15, 17, 18, 19, 20, 21, 23, 24][usize::from(n - 5)]),
+        _ => String::new(),
+    }
+}

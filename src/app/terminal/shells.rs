@@ -1,0 +1,197 @@
+//! The programs behind the shell pane: `replab shell NODE` in a pseudo-terminal for each node. `ui::shell` has their screens.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::process::ExitStatus;
+
+use pty_process::{OwnedReadPty, OwnedWritePty, Size};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::process::Child;
+use tokio::sync::{mpsc, watch};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::app::terminal::inputs::InputEvent;
+use crate::app::terminal::shell_keys::{self, ShellInput};
+use crate::model::{Lab, NodeName};
+use crate::ui::View;
+use crate::ui::shell::ShellScreen;
+
+/// Reads that may wait for the screen. A program that prints faster is blocked, as by any terminal.
+const OUTPUT_QUEUE: usize = 8;
+/// Writes that may wait for a program that doesn't read. Further input is dropped, as by any terminal.
+const INPUT_QUEUE: usize = 4_096;
+
+enum ShellEvent {
+    Output(Vec<u8>),
+    Ended(std::io::Result<ExitStatus>),
+}
+
+/// Dropping it closes the pseudo-terminal, and the program gets SIGHUP.
+struct RunningShell {
+    input: mpsc::Sender<Vec<u8>>,
+    size: watch::Sender<Size>,
+    _tasks: [AbortOnDropHandle<()>; 2],
+}
+
+/// The running shells of one screen. They end with it.
+pub struct Shells {
+    running: BTreeMap<NodeName, RunningShell>,
+    events_tx: mpsc::Sender<(NodeName, ShellEvent)>,
+    events: mpsc::Receiver<(NodeName, ShellEvent)>,
+    /// Lines by which the lesson's text is to be scrolled before the next frame.
+    lesson_scroll: isize,
+}
+
+impl Default for Shells {
+    fn default() -> Self {
+        let (events_tx, events) = mpsc::channel(OUTPUT_QUEUE);
+        Self { running: BTreeMap::new(), events_tx, events, lesson_scroll: 0 }
+    }
+}
+
+impl Shells {
+    /// Gives the keys to this node's shell, and starts it unless it is running. If it can't start, the pane says why.
+    pub fn enter(&mut self, lab_id: &str, node: NodeName, lab: &Lab, view: &mut View) {
+        if self.running.contains_key(&node) {
+            return view.enter_shell(node);
+        }
+        view.close_shell(&node);
+        view.shell.screens.push(ShellScreen::new(node.clone()));
+        view.enter_shell(node.clone());
+        self.sync_with_layout(lab, view);
+        let Some(screen) = view.shell.screen_mut(&node) else { return };
+        match self.spawn(lab_id, screen) {
+            Ok(shell) => drop(self.running.insert(node, shell)),
+            Err(why) => {
+                screen.process_output(format!("can't run `replab shell {node}`: {why}").as_bytes());
+                screen.ended = Some("did not start".to_owned());
+            }
+        }
+    }
+
+    fn spawn(&self, lab_id: &str, screen: &ShellScreen) -> Result<RunningShell, Box<dyn Error>> {
+        let (pty, pts) = pty_process::open()?;
+        pty.resize(size_of_screen(screen))?;
+        let child = pty_process::Command::new(std::env::current_exe()?)
+            .args(["shell", "--lab", lab_id, &screen.node.to_string()])
+            .env("TERM", shell_keys::TERM)
+            .env_remove("COLUMNS")
+            .env_remove("LINES")
+            .spawn(pts)?;
+        let (reader, writer) = pty.into_split();
+        let ((input, typed), (size, sizes)) = (mpsc::channel(INPUT_QUEUE), watch::channel(size_of_screen(screen)));
+        let tasks = [
+            tokio::spawn(forward_output(reader, child, screen.node.clone(), self.events_tx.clone())),
+            tokio::spawn(forward_input(writer, typed, sizes)),
+        ];
+        Ok(RunningShell { input, size, _tasks: tasks.map(AbortOnDropHandle::new) })
+    }
+
+    /// Before a frame: fits the focused shell to its pane, and scrolls the lesson as asked.
+    pub fn sync_with_layout(&mut self, lab: &Lab, view: &mut View) {
+        if self.lesson_scroll != 0 {
+            view.scroll_lesson(lab, std::mem::take(&mut self.lesson_scroll));
+        }
+        if let (Some(size), Some(node)) = (view.focused_shell_size(lab), view.shell.shown.clone())
+            && let Some(screen) = view.shell.screen_mut(&node)
+            && screen.resize(size)
+            && let Some(shell) = self.running.get(&node)
+        {
+            shell.size.send_replace(size_of_screen(screen));
+        }
+    }
+
+    /// Passes an input to the shell that has the keys. Returns false if none has, or if the input is for the lab.
+    pub fn handle_input(&mut self, input: &InputEvent, view: &mut View) -> bool {
+        let Some(focused) = view.focused_shell() else { return false };
+        let Some(input) = shell_keys::interpret(input, focused.terminal()) else { return false };
+        let (node, has_ended) = (focused.node.clone(), focused.ended.is_some());
+        view.toast = None;
+        let Some(screen) = view.shell.screen_mut(&node) else { return false };
+        match input {
+            // Other keys are dropped: what was being typed when the shell ended must not become the lab's commands.
+            ShellInput::Send(bytes) if has_ended && matches!(bytes[..], [b'\r' | b'\x1b']) => view.close_shell(&node),
+            ShellInput::Leave if has_ended => view.close_shell(&node),
+            ShellInput::Send(bytes) => {
+                screen.scroll_back(isize::MIN);
+                self.send(&node, bytes);
+            }
+            ShellInput::Leave => view.leave_shell(),
+            ShellInput::Zoom => view.zoom = !view.zoom,
+            ShellInput::ScrollBack(pages) => screen.scroll_back(pages * (screen.terminal().size().0 as isize - 1)),
+            ShellInput::ScrollLesson(lines) => self.lesson_scroll += lines,
+        }
+        true
+    }
+
+    fn send(&self, node: &NodeName, bytes: Vec<u8>) {
+        if let Some(shell) = self.running.get(node).filter(|_| !bytes.is_empty()) {
+            drop(shell.input.try_send(bytes));
+        }
+    }
+
+    /// Waits for output or for the end of a shell, and puts it into the view. Cancel safe.
+    pub async fn update_view(&mut self, view: &mut View) {
+        let Some((node, event)) = self.events.recv().await else { return };
+        let Some(screen) = view.shell.screen_mut(&node) else { return };
+        match event {
+            ShellEvent::Output(bytes) => self.send(&node, screen.process_output(&bytes)),
+            ShellEvent::Ended(status) => {
+                self.running.remove(&node);
+                match status {
+                    Ok(status) if status.success() => view.close_shell(&node),
+                    Ok(status) => screen.ended = Some(format!("ended ({status})")),
+                    Err(why) => screen.ended = Some(format!("ended ({why})")),
+                }
+            }
+        }
+    }
+}
+
+fn size_of_screen(screen: &ShellScreen) -> Size {
+    let (rows, columns) = screen.terminal().size();
+    Size::new(rows, columns)
+}
+
+/// Ends with the program, not with the terminal: a server that was started in the shell may keep that open.
+async fn forward_output(
+    mut reader: OwnedReadPty,
+    mut child: Child,
+    node: NodeName,
+    events: mpsc::Sender<(NodeName, ShellEvent)>,
+) {
+    /// The program's last output may arrive after its exit status.
+    const LAST_OUTPUT: std::time::Duration = std::time::Duration::from_millis(200);
+    let mut buffer = [0; 4_096];
+    let copy = async {
+        // Linux reports an error, not the end of the file, when the last program has closed the terminal.
+        while let Ok(count @ 1..) = reader.read(&mut buffer).await {
+            drop(events.send((node.clone(), ShellEvent::Output(buffer[..count].to_vec()))).await);
+        }
+    };
+    let exited = async {
+        drop(child.wait().await);
+        tokio::time::sleep(LAST_OUTPUT).await;
+    };
+    tokio::select! {
+        () = copy => {}
+        () = exited => {}
+    }
+    drop(events.send((node, ShellEvent::Ended(child.wait().await))).await);
+}
+
+async fn forward_input(
+    mut writer: OwnedWritePty,
+    mut typed: mpsc::Receiver<Vec<u8>>,
+    mut sizes: watch::Receiver<Size>,
+) {
+    loop {
+        // A command that is typed after a resize must see the new size.
+        tokio::select! {
+            biased;
+            Ok(()) = sizes.changed() => drop(writer.resize(*sizes.borrow())),
+            Some(bytes) = typed.recv() => drop(writer.write_all(&bytes).await),
+            else => return,
+        }
+    }
+}

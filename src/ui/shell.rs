@@ -1,0 +1,254 @@
+//! The shell pane: a terminal emulator for each node whose shell is open. The app feeds it and runs the shells.
+//! It is part of the [`View`] of the lab's own terminal only, so recordings, exports and viewers never have its content.
+
+use std::fmt;
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use ratatui::macros::{line, span};
+use ratatui::style::{Color, Style};
+use ratatui::text::Span;
+use ratatui::widgets::{Borders, Widget};
+use tui_term::widget::{Cursor, PseudoTerminal};
+
+use crate::keys::{Intent, KeyInput};
+use crate::model::lessons::script::StepProgress;
+use crate::model::{Lab, LabStage, Model, NodeName};
+use crate::ui::layout::MIN_SIZE;
+use crate::ui::view::{KeyResult, Panel, View};
+use crate::ui::{layout, lesson, widgets};
+
+/// Lines that are kept after they have scrolled out of the pane.
+const SCROLLBACK_LINES: usize = 2_000;
+
+/// The screen of one node's shell.
+pub struct ShellScreen {
+    pub node: NodeName,
+    /// Why the shell is no longer running. Its last output stays until the user has read it.
+    pub ended: Option<String>,
+    parser: vt100::Parser<Replies>,
+}
+
+/// Prints no content, which may hold passwords.
+impl fmt::Debug for ShellScreen {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ShellScreen").field("node", &self.node).field("ended", &self.ended).finish_non_exhaustive()
+    }
+}
+
+/// Answers to a program's queries. Some line editors wait for the cursor position.
+#[derive(Default)]
+struct Replies(Vec<u8>);
+
+impl vt100::Callbacks for Replies {
+    fn unhandled_csi(
+        &mut self,
+        screen: &mut vt100::Screen,
+        prefix: Option<u8>,
+        _: Option<u8>,
+        params: &[&[u16]],
+        c: char,
+    ) {
+        if let (None, [[6]], 'n') = (prefix, params, c) {
+            let (row, column) = screen.cursor_position();
+            self.0.extend(format!("\x1b[{};{}R", row + 1, column + 1).bytes());
+        }
+    }
+}
+
+impl ShellScreen {
+    /// An empty screen. [`Self::resize`] fits it to the pane.
+    pub fn new(node: NodeName) -> Self {
+        Self {
+            node,
+            ended: None,
+            parser: vt100::Parser::new_with_callbacks(24, 80, SCROLLBACK_LINES, Replies::default()),
+        }
+    }
+
+    /// The emulated terminal, with the modes that the program has set.
+    pub fn terminal(&self) -> &vt100::Screen {
+        self.parser.screen()
+    }
+
+    /// Takes the shell's output. Returns what the terminal answers.
+    pub fn process_output(&mut self, output: &[u8]) -> Vec<u8> {
+        self.parser.process(output);
+        std::mem::take(&mut self.parser.callbacks_mut().0)
+    }
+
+    /// Sets the size in columns and rows. Returns whether it changed.
+    pub fn resize(&mut self, (columns, rows): (u16, u16)) -> bool {
+        // vt100 can't wrap a line in a single row.
+        let (columns, rows) = (columns.max(2), rows.max(2));
+        if self.terminal().size() == (rows, columns) {
+            return false;
+        }
+        self.scroll_back(isize::MIN);
+        // vt100 drops the bottom rows, which have the prompt: scroll first.
+        let excess = (self.terminal().cursor_position().0 + 1).saturating_sub(rows);
+        if excess > 0 {
+            self.parser.process(format!("\x1b[{excess}S\x1b[{excess}A").as_bytes());
+        }
+        // It also keeps the left half of a wide character at the new edge, and fails on it later: erase those.
+        for row in 0..rows {
+            if self.terminal().cell(row, columns - 1).is_some_and(vt100::Cell::is_wide) {
+                self.parser.process(format!("\x1b7\x1b[{};{columns}H\x1b[X\x1b8", row + 1).as_bytes());
+            }
+        }
+        self.parser.screen_mut().set_size(rows, columns);
+        true
+    }
+
+    /// Shows older lines, or newer ones if `lines` is negative.
+    pub fn scroll_back(&mut self, lines: isize) {
+        let offset = self.terminal().scrollback().saturating_add_signed(lines);
+        self.parser.screen_mut().set_scrollback(offset);
+    }
+}
+
+/// The open shells.
+#[derive(Debug, Default)]
+pub struct ShellPane {
+    pub screens: Vec<ShellScreen>,
+    /// The node whose shell is in the pane; None while the pane is hidden.
+    pub shown: Option<NodeName>,
+}
+
+impl ShellPane {
+    /// The screen of this node's shell, if it is open.
+    pub fn screen_mut(&mut self, node: &NodeName) -> Option<&mut ShellScreen> {
+        self.screens.iter_mut().find(|screen| screen.node == *node)
+    }
+}
+
+impl View {
+    /// The shell in the pane. The past has no pane.
+    pub fn shown_shell(&self) -> Option<&ShellScreen> {
+        let node = self.shell.shown.as_ref().filter(|_| self.past.is_none())?;
+        self.shell.screens.iter().find(|screen| screen.node == *node)
+    }
+
+    /// The shell that gets the keys, if one does.
+    pub fn focused_shell(&self) -> Option<&ShellScreen> {
+        self.shown_shell().filter(|_| self.focus == Panel::Shell && self.windows.is_empty())
+    }
+
+    /// Shows this node's shell, and gives it the keys.
+    pub fn enter_shell(&mut self, node: NodeName) {
+        (self.shell.shown, self.zoom, self.large) = (Some(node), false, false);
+        self.focus_on(Panel::Shell);
+    }
+
+    /// Gives the keys back to the lab; the arrows then select a node.
+    pub fn leave_shell(&mut self) {
+        self.zoom = false;
+        self.focus_on(Panel::Cluster);
+    }
+
+    /// Forgets this node's shell.
+    pub fn close_shell(&mut self, node: &NodeName) {
+        self.shell.screens.retain(|screen| screen.node != *node);
+        if self.shell.shown.take_if(|shown| shown == node).is_some() && self.focus == Panel::Shell {
+            self.leave_shell();
+        }
+    }
+
+    /// The columns and rows of the pane's terminal while it has the keys. Otherwise the pane may be smaller, and shows a part of it.
+    pub fn focused_shell_size(&self, lab: &Lab) -> Option<(u16, u16)> {
+        self.focused_shell().filter(|_| self.size.0 >= MIN_SIZE.0 && self.size.1 >= MIN_SIZE.1)?;
+        let area = layout::layout_at_last_size(lab.group_at(self.group), self).pane(Panel::Shell)?.area;
+        Some((area.width, area.height.saturating_sub(1)))
+    }
+
+    /// Scrolls the lesson's text down by so many lines, or up.
+    pub fn scroll_lesson(&mut self, lab: &Lab, lines: isize) {
+        let model = lab.group_at(self.group);
+        let Some(area) = layout::layout_at_last_size(model, self).pane(Panel::Lesson).map(|pane| pane.area) else {
+            return;
+        };
+        let first = lesson::first_line_shown(area, model, self);
+        self.scroll.insert(Panel::Lesson, first.saturating_add_signed(lines));
+    }
+
+    /// Scrolls with the wheel, without moving the keys into a shell or out of it. Returns whether it took the input.
+    pub(super) fn handle_wheel_near_shell(&mut self, lab: &Lab, input: &KeyInput) -> bool {
+        let KeyInput::Wheel(up, x, y) = *input else { return false };
+        let Some(node) = self.shown_shell().filter(|_| self.windows.is_empty()).map(|shell| shell.node.clone()) else {
+            return false;
+        };
+        let panes = layout::layout_at_last_size(lab.group_at(self.group), self).panes;
+        let lines = if up { -1 } else { 1 };
+        match panes.iter().find(|pane| pane.area.contains((x, y).into())).map(|pane| pane.panel) {
+            Some(Panel::Shell) => self.shell.screen_mut(&node).into_iter().for_each(|shell| shell.scroll_back(-lines)),
+            Some(Panel::Lesson) => self.scroll_lesson(lab, lines),
+            _ => return self.focus == Panel::Shell,
+        }
+        true
+    }
+}
+
+/// The key's handler: asks for the shell of the selected node.
+pub(super) fn open_on_selected_node(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+    if model.shared.read_only {
+        return Err("a shell can change the lab, and --read-only refuses every action".to_owned());
+    }
+    if model.shared.stage != LabStage::Live {
+        return Err("the lab is not running yet".to_owned());
+    }
+    Ok(Some(Intent::Shell(view.require_selected_node(model)?.name.clone())))
+}
+
+/// Draws a title line and the terminal. There is no frame at the sides: programs get the full width, and copied text is clean.
+pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+    let Some(shell) = view.shown_shell() else { return };
+    let (theme, terminal, focused) = (&view.theme, shell.terminal(), view.focused_shell().is_some());
+    widgets::clear_area(buf, area, theme);
+    let title = span!(theme.title; "{}Shell on {} ", if focused { "▸" } else { " " }, shell.node);
+    widgets::border_block(focused, theme).borders(Borders::TOP).title(title).render(area, buf);
+    let note = match (&shell.ended, terminal.scrollback(), view.selected_node(model)) {
+        (Some(why), ..) => span!(theme.bad; "{why}"),
+        (None, lines @ 1.., _) => span!(theme.warn; "scrolled back by {lines}"),
+        (None, 0, Some(node)) if !focused => span!(theme.key; "$ types on {}  Esc hides", node.name),
+        _ => Span::raw(""),
+    };
+    if note.width() > 0 {
+        widgets::draw_top_corner_note(buf, area, note.into());
+    }
+    let (rows, columns) = terminal.size();
+    let mut whole = Buffer::empty(Rect::new(0, 0, columns, rows));
+    let cursor = Cursor::default().symbol(" ").style(Style::new().reversed());
+    PseudoTerminal::new(terminal)
+        .cursor(cursor.visibility(focused && shell.ended.is_none()))
+        .render(whole.area, &mut whole);
+    // A pane that is smaller than the terminal shows the rows up to the cursor.
+    let inside = widgets::skip_top_rows(area, 1);
+    let first = (terminal.cursor_position().0 + 1).saturating_sub(inside.height);
+    let or_theme = |colour, base: Option<Color>| if colour == Color::Reset { base.unwrap_or(colour) } else { colour };
+    for at in inside.positions() {
+        if let Some(cell) = whole.cell((at.x - inside.x, at.y - inside.y + first)) {
+            buf[at] = cell.clone();
+            buf[at].set_fg(or_theme(cell.fg, theme.base.fg)).set_bg(or_theme(cell.bg, theme.base.bg));
+        }
+    }
+}
+
+/// The last line while a shell has the keys: the few keys that don't go to it.
+pub(super) fn draw_key_hints(buf: &mut Buffer, area: Rect, shell: &ShellScreen, model: Model, view: &View) {
+    let script = model.shared.script.as_ref();
+    let lesson_waits = script.is_some_and(|script| {
+        script.is_over() || matches!(script.progress, StepProgress::Reading(_) | StepProgress::Asking(_))
+    });
+    let hints: &[(&str, &str)] = match script {
+        _ if shell.ended.is_some() => &[("Enter", "closes the pane; then $ starts a new shell")],
+        Some(_) if lesson_waits => &[("Ctrl-]", "or F12 leaves the shell: do that first, the lesson waits for a key")],
+        Some(_) => &[("Ctrl-]", "or F12 leaves"), ("Shift-↑↓", "lesson text"), ("PgUp", "scrolls"), ("F9", "zoom")],
+        None => {
+            &[("Ctrl-]", "or F12 leaves the shell running"), ("PgUp", "scrolls"), ("F9", "zoom"), ("exit", "ends it")]
+        }
+    };
+    let spans = hints.iter().map(|(key, label)| [span!(view.theme.key; "{key}"), span!(" {label}  ")]);
+    let mut line = line![" "];
+    line.extend(spans.flatten());
+    widgets::line(buf, area, line);
+}

@@ -1,0 +1,154 @@
+//! The shell pane: real programs in it, the lab around it, and where its content must not go.
+
+use super::{SMALL, acked, leave, sandbox};
+use crate::e2e::share::Shared;
+use crate::support::env::{Backend, TestEnv};
+use crate::support::terminal::Terminal;
+
+pub const LEAVE: &str = "\x1d";
+
+/// Opens or re-enters the shell of the selected node, and waits until it runs commands.
+#[track_caller]
+pub fn enter(terminal: &mut Terminal, node: &str) {
+    terminal.keys("$");
+    terminal.until_text(&format!("▸Shell on {node} "));
+    let n = fastrand::u32(1_000..9_000);
+    terminal.keys(&format!("echo ready$(({n}+1))\r"));
+    terminal.until_text(&format!("ready{}", n + 1));
+}
+
+/// The size of the pane's terminal as `stty` reports it: rows, columns.
+fn size_in_pane(terminal: &mut Terminal, mark: &str) -> (u16, u16) {
+    terminal.keys(&format!("echo {mark}$(stty size | tr ' ' x).\r"));
+    terminal.until("the size", |screen| {
+        let (rows, columns) = screen.rsplit_once(mark)?.1.split_once('.')?.0.split_once('x')?;
+        Some((rows.parse().ok()?, columns.parse().ok()?))
+    })
+}
+
+#[test]
+fn shell_runs_beside_the_cluster_and_ends_with_the_lab() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let mut terminal = sandbox(&env, SMALL);
+    let labs = env.labs_of(terminal.pid());
+    enter(&mut terminal, "p");
+    terminal.until_text("Ctrl-] or F12 leaves");
+    terminal.keys("kept=alive; psql -Atc \"SELECT 'standby:' || pg_is_in_recovery()\"\r");
+    terminal.until_text("standby:false");
+    let picture = |screen: &str| screen.lines().skip(3).take(8).collect::<String>();
+    let before = picture(&terminal.text());
+    assert!(before.contains("Cluster") && before.contains("s2"), "{}", terminal.text());
+    terminal.until("the picture to move", |screen| (picture(screen) != before).then_some(()));
+
+    // The lab's keys, and Ctrl-C, go to the program.
+    terminal.keys("echo reads$((1+1)); cat -v\r");
+    terminal.until_text("reads2");
+    for keys in ["k", "q", "\x1b", "\x1b[A", "\x1b[200~pasted\x1b[201~", "\r"] {
+        terminal.keys(keys);
+    }
+    terminal.until_text("kq^[^[[Apasted");
+    terminal.keys("\x03");
+    let small = size_in_pane(&mut terminal, "small");
+    assert!(small.1 == 80 && small.0 >= 10, "{small:?}");
+    terminal.resize(120, 40);
+    terminal.until_text("▸Shell on p ");
+    let large = size_in_pane(&mut terminal, "large");
+    assert!(large.1 == 120 && large.0 > small.0, "{large:?}");
+    terminal.resize(80, 24);
+    terminal.until_text(&format!("large{}x120", large.0));
+
+    // Another node's shell, which fails; then the first one again.
+    terminal.keys(LEAVE);
+    terminal.until_text("$ types on p");
+    terminal.keys("\x1b[B");
+    enter(&mut terminal, "s1");
+    terminal.keys("echo \"kept:$kept:\"; exit 7\r");
+    terminal.until_text("ended (exit status: 7)");
+    terminal.until_text("kept::");
+    terminal.keys("k");
+    terminal.keys("\r");
+    terminal.until_no("Shell on");
+    terminal.keys("\x1b[A");
+    enter(&mut terminal, "p");
+    terminal.keys("echo \"kept:$kept:\"; sleep 1000\r");
+    terminal.until_text("kept:alive:");
+    terminal.keys("\x1b[24~");
+    terminal.until_text("Esc hides");
+    terminal.keys("\x1b");
+    terminal.until_no("Shell on");
+    terminal.until("writes, and no fault", |screen| acked(screen).filter(|_| screen.contains("no faults")));
+    leave(&env, &mut terminal);
+    env.assert_gone(&labs);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn editor_works_in_the_pane() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let mut terminal = sandbox(&env, SMALL);
+    enter(&mut terminal, "p");
+    terminal.keys("printf 'first\\nsecond\\n' > $PGDATA/note; clear; vi $PGDATA/note\r");
+    terminal.until_text("second\n~");
+    for keys in ["\x1b[B", "A", " line", "\x1b", ":wq\r"] {
+        terminal.keys(keys);
+    }
+    terminal.until_no("\n~\n~");
+    terminal.keys("tr '\\n' + < $PGDATA/note\r");
+    terminal.until_text("first+second line+");
+    terminal.keys(LEAVE);
+    leave(&env, &mut terminal);
+}
+
+#[test]
+fn viewers_and_recordings_never_get_the_pane() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let file = env.path().join("lab.replab").display().to_string();
+    let mut terminal = Terminal::start(&env, &["up", "--share", "127.0.0.1:0", "--record", &file], SMALL);
+    let shared = Shared::on(&mut terminal);
+    terminal.until_text("● live");
+    enter(&mut terminal, "p");
+    terminal.keys("echo PRIVATE-$((6*7))\r");
+    terminal.until_text("PRIVATE-42");
+    assert!(env.replab(&["do", "freeze s2"]).status().unwrap().success());
+    let sent = shared.sent_until("frozen");
+    assert!(!sent.contains("PRIVATE") && !sent.contains("Shell on"));
+    terminal.keys(LEAVE);
+    terminal.until_text("Esc hides");
+    terminal.keys("t");
+    terminal.until_no("PRIVATE");
+    terminal.keys("$");
+    terminal.until_text("this is the past");
+    terminal.keys("t");
+    terminal.until_text("PRIVATE-42");
+    leave(&env, &mut terminal);
+
+    let recorded = format!("{:?}", replab::recording::messages(&std::fs::read(&file).unwrap()).collect::<Vec<_>>());
+    assert!(recorded.contains("Freeze") && !recorded.contains("PRIVATE"));
+    let mut replay = Terminal::start_anywhere(&env, &[], &["replay", &file], SMALL);
+    replay.until_text("Cluster");
+    replay.keys("$");
+    replay.until_text("a recording can't be changed");
+}
+
+#[test]
+fn read_only_refuses_the_pane() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let mut terminal = Terminal::start(&env, &["up", "--standbys", "0", "--read-only"], SMALL);
+    terminal.until_text("● live");
+    terminal.keys("$");
+    terminal.until_text("--read-only refuses");
+    assert!(!terminal.text().contains("Shell on"));
+}
+
+#[test]
+fn pane_says_why_the_shell_did_not_start() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let mut terminal = Terminal::start(&env, &["up", "--standbys", "0"], SMALL);
+    terminal.until_text("● live");
+    let sockets =
+        std::process::Command::new("find").arg(env.path()).args(["-type", "s", "-name", "*.sock", "-delete"]).status();
+    assert!(sockets.unwrap().success());
+    terminal.keys("$");
+    terminal.until_text("no lab of yours is running");
+    terminal.until_text("Enter closes the pane");
+}
