@@ -16,6 +16,7 @@ use crate::runtime::Runtime;
 
 mod compare;
 mod context;
+mod goal_query;
 mod handover;
 mod lab;
 mod link;
@@ -31,6 +32,7 @@ mod workload;
 
 use context::NodeHandle;
 pub use context::{Context, Failure};
+pub use goal_query::answer_goal_query;
 pub use handover::probes::probe_nodes_periodically;
 pub use lab::consoles::close_all_sessions;
 pub use lab::keep_running::close_lab_keeping_servers;

@@ -261,6 +261,9 @@ impl<R: Runtime> LabSession<R> {
             Effect::Exam(trial, conninfo) => {
                 drop(tokio::spawn(shop::run_trial_and_report_grade(self.lab_handle(), trial, conninfo)));
             }
+            Effect::Query(run, query) => {
+                drop(tokio::spawn(drive::answer_goal_query(Arc::clone(&self.context), run, query)));
+            }
             Effect::CloseSql => drive::close_all_sessions(&self.context),
             Effect::Answer(number, answer) => {
                 if let Some(socket) = &mut self.socket {

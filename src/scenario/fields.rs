@@ -27,6 +27,8 @@ pub enum FieldKind {
     Rows,
     /// Scalars under names that the author chooses.
     Scalars,
+    /// A condition or a query with its value, or several.
+    Goals,
     Table(&'static TableSchema),
     Tables(&'static TableSchema),
 }
@@ -46,6 +48,7 @@ impl FieldKind {
             Self::Word(words) => format!("one of {}", words.join(", ")),
             Self::Rate => "a number of writes per second (1 to 1000000) or \"max\"".to_owned(),
             Self::Rows => "rows in brackets, each in brackets: [[\"a\", 1], [\"b\", 2]]".to_owned(),
+            Self::Goals => "a condition in quotes, a query in braces, or several in brackets".to_owned(),
             Self::Scalars | Self::Table(_) => "a table".to_owned(),
             Self::Tables(_) => "tables, each with its [[heading]]".to_owned(),
         }
@@ -211,6 +214,16 @@ static WRITER: TableSchema = TableSchema {
     ],
 };
 
+pub static GOAL_QUERY: TableSchema = TableSchema {
+    what: "a goal's query",
+    fields: &[
+        required_field("sql", FieldKind::Text, "the query; the lab repeats it, read-only, as the lesson's role"),
+        required_field("on", FieldKind::Text, "the node that runs it"),
+        required_field("value", FieldKind::Scalar, "it must give one row with this one value"),
+        optional_field("name", FieldKind::Text, "what the screen calls it; default: its text"),
+    ],
+};
+
 pub static STEP: TableSchema = TableSchema {
     what: "a step",
     fields: &[
@@ -294,7 +307,13 @@ pub static STEP: TableSchema = TableSchema {
             &["do"],
             "you",
             FieldKind::Flag,
-            "the learner gives this one command; the program says how, and Space lets the lab do it",
+            "the learner does this; the program says how, and Space lets the lab do it",
+        ),
+        action_specific_field(
+            &["do"],
+            "done",
+            FieldKind::Goals,
+            "with you: conditions and queries; the step is done when all of them hold, by whatever means",
         ),
         action_specific_field(
             &["say", "observe"],
@@ -324,8 +343,20 @@ pub static STEP: TableSchema = TableSchema {
         action_specific_field(
             &["task"],
             "goal",
+            FieldKind::Goals,
+            "conditions and queries: the goal is reached when all of them hold at once",
+        ),
+        action_specific_field(
+            &["task"],
+            "forbid",
             FieldKind::Texts,
-            "conditions: the goal is reached when all of them hold at once",
+            "conditions: the task fails as soon as one of them holds",
+        ),
+        action_specific_field(
+            &["task"],
+            "shell_only",
+            FieldKind::Flag,
+            "the learner has only the shell and SQL: lab commands that change the cluster are refused",
         ),
         action_specific_field(
             &["do", "wait", "expect", "sql", "task"],

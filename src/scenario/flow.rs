@@ -116,6 +116,21 @@ impl FlowChecker<'_, '_> {
             | StepKind::Pause(_)
             | StepKind::Task(_) => {}
         }
+        self.check_goal_parts(placed);
+    }
+
+    /// The queries of a goal, what it forbids, and the target state of a "Your turn".
+    fn check_goal_parts(&mut self, SpannedStep { step, marks, .. }: &SpannedStep) {
+        for (query, span) in step.queries.iter().zip(&marks.queries) {
+            self.check_node_exists(&query.node, span, true);
+        }
+        for (condition, span) in step.done.iter().chain(&step.forbidden).zip(&marks.conditions) {
+            self.check_condition(condition, span);
+        }
+        for condition in &step.done {
+            self.run.assume_condition_holds(condition);
+        }
+        self.run.has_waited |= !step.queries.is_empty();
     }
 
     fn open_session_or_fill_in_node(

@@ -2,10 +2,10 @@
 
 use serde_json::{Map, Value, json};
 
-use super::fields::{ACTIONS, ALIASES, Field, FieldKind, LESSON, TableSchema};
+use super::fields::{ACTIONS, ALIASES, Field, FieldKind, GOAL_QUERY, LESSON, TableSchema};
 
-const NEEDS: [(&str, &[&str]); 3] =
-    [("ask", &["choices", "answer", "why"]), ("background", &["session"]), ("task", &["goal"])];
+const NEEDS: [(&str, &[&str]); 4] =
+    [("ask", &["choices", "answer", "why"]), ("background", &["session"]), ("task", &["goal"]), ("done", &["you"])];
 
 /// The schema of a lesson, in draft 7: taplo and other editors of TOML read no later one.
 pub fn lesson_json_schema() -> Value {
@@ -82,6 +82,10 @@ fn field_kind_json_schema(of: FieldKind) -> Value {
         }
         FieldKind::Rows => json!({ "type": "array", "items": { "type": "array", "items": scalar } }),
         FieldKind::Scalars => json!({ "type": "object", "additionalProperties": scalar }),
+        FieldKind::Goals => {
+            let one = json!({ "anyOf": [{ "type": "string" }, table_json_schema(&GOAL_QUERY)] });
+            json!({ "anyOf": [one, { "type": "array", "items": one, "minItems": 1 }] })
+        }
         FieldKind::Table(shape) => table_json_schema(shape),
         FieldKind::Tables(shape) => json!({ "type": "array", "items": table_json_schema(shape) }),
     }

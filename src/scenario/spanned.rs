@@ -35,6 +35,10 @@ pub struct TextSpans {
     pub at: Vec<Span>,
     pub show: Vec<Span>,
     pub holds: Span,
+    /// Of each condition of `done` or `forbid`.
+    pub conditions: Vec<Span>,
+    /// Of the node of each query.
+    pub queries: Vec<Span>,
 }
 
 /// A node that a text names.

@@ -15,9 +15,9 @@ use crate::scenario::table::{self, Span, SpannedText, TomlTable};
 use crate::scenario::tree::FileReader;
 use crate::scenario::vars::{self, Vars};
 
+mod goals;
+
 pub const STEPS_MAX: usize = 1_000;
-/// `within` of a goal by default, counted from the last step of the built-in solution.
-const GOAL_WITHIN_MS: u64 = 60_000;
 /// `within` of a wait by default.
 const WITHIN_MS: u64 = 10_000;
 
@@ -215,27 +215,13 @@ impl StepParser<'_, '_> {
             hides_journal: table.flag("hides_journal"),
             ..Step::new(name, kind)
         };
-        if step.by_learner && !matches!(&step.kind, StepKind::Do(commands) if commands.len() == 1) {
-            let why = "the learner gives one command at a time: `you` belongs to a `do` with one";
-            self.reader.error(span.clone(), why);
-        }
         let mut marks = TextSpans { holds: table.text("holds").map_or(0..0, |text| text.span), ..TextSpans::default() };
+        self.parse_target_state(&mut step, &mut marks, &span);
         let (at, show) = (self.expanded_texts("at"), self.expanded_texts("show"));
         (step.highlights, marks.at) = self.parse_texts(at);
         (step.show, marks.show) = self.parse_texts(show);
         let [named, timed, names_node] = ["name", "within", "on"].map(|field| table.has(field));
         Some(SpannedStep { step, span, spans, marks, named, timed, names_node })
-    }
-
-    fn parse_task_goal(&mut self, task_span: &Span) -> SpannedStep {
-        let texts = self.expanded_texts("goal");
-        if texts.is_empty() {
-            self.reader.error(task_span.clone(), "a task needs its goal: goal = \"waiting = 0\"");
-        }
-        let (conditions, spans) = self.parse_texts(texts);
-        let within_ms = self.parse_duration_ms("within").unwrap_or(GOAL_WITHIN_MS);
-        let kind = StepKind::Goal { conditions, within_ms, during_ms: self.parse_duration_ms("during").unwrap_or(0) };
-        SpannedStep { spans, ..SpannedStep::implied_by_text(Step::new("the goal is reached", kind), task_span) }
     }
 
     fn parse_commands(&mut self) -> Option<(Vec<Command>, Vec<Span>)> {

@@ -65,6 +65,11 @@ impl<'t> TomlTable<'t> {
         self.items(field).iter().filter_map(|item| self.as_table(item)).collect()
     }
 
+    /// The tables among the values of a field that has one or several.
+    pub fn inline_tables(&self, field: &str) -> Vec<Self> {
+        self.items_or_single_value(field).iter().filter_map(|item| self.as_table(item)).collect()
+    }
+
     fn as_table(&self, value: &'t Spanned<DeValue<'t>>) -> Option<Self> {
         Some(Self { source: self.source, fields: value.get_ref().as_table()?, heading: value.span() })
     }

@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 use crate::model::basics::text::is_terminal_control_char;
 use crate::model::commands::closest_spelling;
 use crate::scenario::diagnostic::{Diagnostic, Diagnostics, Severity};
-use crate::scenario::fields::{ALIASES, Field, FieldKind, TableSchema};
+use crate::scenario::fields::{ALIASES, Field, FieldKind, GOAL_QUERY, TableSchema};
 use crate::scenario::table::{
     Span, SpannedText, parse_duration_ms, scalar_as_setting_text, span_without_quotes, value_as_u32,
 };
@@ -145,6 +145,14 @@ impl<'a> FileReader<'a> {
                     }
                 }
             }
+            (FieldKind::Goals, DeValue::Table(table)) => self.check_shape(table, &GOAL_QUERY, span),
+            (FieldKind::Goals, DeValue::Array(array)) if value_matches_kind(field.kind, value) => {
+                for item in array {
+                    if let Some(table) = item.get_ref().as_table() {
+                        self.check_shape(table, &GOAL_QUERY, item.span());
+                    }
+                }
+            }
             (FieldKind::Scalars, DeValue::Table(table)) => {
                 for item in table.values() {
                     self.check_printable(item.get_ref(), item.span());
@@ -241,6 +249,11 @@ fn value_matches_kind(kind: FieldKind, value: &DeValue<'_>) -> bool {
         FieldKind::Rate => value.as_str() == Some("max") || value_matches_kind(FieldKind::Integer(1, 1_000_000), value),
         FieldKind::Rows => {
             is_array_where_all(value, |row| is_array_where_all(row, |cell| scalar_as_setting_text(cell).is_some()))
+        }
+        FieldKind::Goals => {
+            let is_goal = |item: &DeValue<'_>| item.is_str() || item.is_table();
+            is_goal(value)
+                || (is_array_where_all(value, is_goal) && value.as_array().is_some_and(|all| !all.is_empty()))
         }
         FieldKind::Scalars | FieldKind::Table(_) => value.is_table(),
         FieldKind::Tables(_) => value.is_array(),

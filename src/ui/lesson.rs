@@ -155,12 +155,16 @@ fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec
     // Those of a question belong to its answer.
     let shown =
         script.displayed_text_step().filter(|step| step.kind_name() != "ask").map_or(&[][..], |step| &step.show);
-    let shown = shown.iter().filter(|metric| goal.iter().all(|condition| condition.metric() != *metric));
+    let shown = shown
+        .iter()
+        .filter(|metric| !script.has_open_task() || goal.iter().all(|condition| condition.metric() != *metric));
+    let sign = |is_met: bool| if is_met { ("✔\u{a0}", theme.good) } else { ("○\u{a0}", theme.warn) };
     let asked = |(n, condition): (usize, &Condition)| {
-        let sign = if script.met.get(n) == Some(&true) { ("✔\u{a0}", theme.good) } else { ("○\u{a0}", theme.warn) };
-        (sign, view.describe_goal(condition, model))
+        (sign(script.met.get(n) == Some(&true)), view.describe_goal(condition, model))
     };
-    let all = goal.iter().enumerate().map(asked);
+    let queried = script.current_goal_queries().map(|(query, read)| (sign(query.is_met(read)), query.describe(read)));
+    // The instructions of a "Your turn" say enough.
+    let all = queried.chain(goal.iter().enumerate().map(asked)).filter(|_| script.has_open_task());
     let mut spans = Vec::new();
     for ((sign, style), text) in all.chain(shown.map(|metric| (("◆\u{a0}", theme.key), view.metric(metric, model)))) {
         if !spans.is_empty() {
@@ -202,7 +206,7 @@ fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], vi
         (Some(at), None) => lines.extend(failed_step_lines(script, at, width, theme)),
         (None, None) if script.is_over() => lines.extend(finished_lesson_lines(script, width, view)),
         // The keys of a task don't apply in the shell, and its text needs the line.
-        (None, None) if view.focused_shell().is_some() && !script.current_goal_conditions().is_empty() => {}
+        (None, None) if view.focused_shell().is_some() && script.has_open_task() => {}
         _ => lines.extend(next::next_action_lines(script, model, width, view)),
     }
     let spare = spare_lines(text, usize::from(height), lines.len()).min(if height < 14 { 3 } else { 6 });

@@ -142,7 +142,7 @@ fn playback_state_label(script: &Script, now: Stamp) -> &'static str {
         StepProgress::Reading(_) if script.autoplay_since.is_some() => "continues automatically after a reading time",
         StepProgress::Reading(_) => "waits for Space",
         StepProgress::Asking(_) => "waits for an answer",
-        _ if !script.current_goal_conditions().is_empty() => "waits until the goal is reached",
+        _ if script.has_open_task() => "waits until the goal is reached",
         _ => "continues automatically when it is done",
     }
 }

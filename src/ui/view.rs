@@ -338,7 +338,7 @@ impl View {
             .iter()
             .filter(|_| lab.group_count() > 1);
         self.cross_group_values
-            .extend(goal.filter_map(|one| Some((one.text.clone(), one.describe_as_goal(home(one)?)))));
+            .extend(goal.filter_map(|one| Some((one.text.clone(), one.describe_progress(home(one)?)))));
         let model = lab.group_at(self.group);
         if let Some(why) = self.next_step_refusal.take_if(|why| why_next_step_is_blocked(model).as_ref() != Some(&*why))
         {
@@ -389,7 +389,7 @@ impl View {
 
     /// A goal's target and its current state.
     pub(super) fn describe_goal(&self, condition: &Condition, model: Model) -> String {
-        self.cross_group_values.get(&condition.text).cloned().unwrap_or_else(|| condition.describe_as_goal(model))
+        self.cross_group_values.get(&condition.text).cloned().unwrap_or_else(|| condition.describe_progress(model))
     }
 
     /// The topmost window, if it is of this kind.

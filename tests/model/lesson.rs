@@ -1,5 +1,6 @@
 //! A lesson as it plays, driven by messages alone: questions, hints, going back, chapters, SQL and its sessions.
 
+mod goals;
 mod keys;
 mod queries;
 mod sql_answers;
@@ -11,7 +12,7 @@ use replab::model::basics::ids::OpId;
 use replab::model::commands::CommandOrigin;
 use replab::model::commands::action::Action;
 use replab::model::lab::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Playback, WriterPlan};
-use replab::model::lessons::script::{Script, StepProgress};
+use replab::model::lessons::script::{QueryRun, Script, StepProgress};
 use replab::model::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab::model::nodes::sql_result::{SessionState, SqlResult};
 use replab::model::nodes::topology::Topology;
@@ -22,6 +23,7 @@ pub(super) struct Lab {
     pub(super) model: model::Lab,
     at: u64,
     actions: Vec<(OpId, Action)>,
+    queries: Vec<QueryRun>,
     closed: bool,
     /// All that came in, as a recording has it.
     text: Vec<(Stamp, Msg)>,
@@ -45,8 +47,14 @@ impl Lab {
             writer: WriterPlan::default(),
             disk_floor: 0,
         };
-        let mut lab =
-            Self { model: model::Lab::default(), at: 0, actions: Vec::new(), closed: false, text: Vec::new() };
+        let mut lab = Self {
+            model: model::Lab::default(),
+            at: 0,
+            actions: Vec::new(),
+            queries: Vec::new(),
+            closed: false,
+            text: Vec::new(),
+        };
         lab.msg(Msg::Open(Box::new(opening)));
         lab.actions.clear();
         lab.up(0);
@@ -79,6 +87,7 @@ impl Lab {
         for effect in update(&mut self.model, Stamp(self.at), msg) {
             match effect {
                 Effect::Run(id, action) => self.actions.push((id, action)),
+                Effect::Query(run, _) => self.queries.push(run),
                 Effect::CloseSql => self.closed = true,
                 _ => {}
             }

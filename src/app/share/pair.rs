@@ -60,7 +60,7 @@ impl PairReporter {
         }
         let goals = |steps: &[Step]| steps.iter().filter(|step| matches!(step.kind, StepKind::Goal { .. })).count();
         let reached = goals(&script.steps[..script.current_index().min(script.steps.len())]);
-        self.has_task = !script.current_goal_conditions().is_empty();
+        self.has_task = script.has_open_task();
         now.is_stuck &= reached == now.reached;
         // A jump makes the lab complete the goals that it passes.
         now.saw_solution |= script.showing_solution || (reached > 0 && script.skipped && now.commands.is_empty());

@@ -4,15 +4,21 @@ use crate::model::commands::checks::{is_streaming, require_stable_topology};
 use crate::model::commands::handler::{self, ValidationResult};
 use crate::model::commands::{Command, HandoverCommand};
 use crate::model::primaries::subscriptions::SubscriptionState;
-use crate::model::{LabStage, Model, Node};
+use crate::model::{LabStage, Model, Node, Shared};
 
 /// How long to wait for the next sample, which normally arrives within 250 ms.
 const SAMPLE_TIMEOUT_MS: u64 = 2_000;
 
 /// Whether a command may run now. A refusal by an outdated sample doesn't count; any other error says why not and what would help.
 pub fn check_admission(model: Model, command: &Command) -> ValidationResult {
+    check_task_allows(model.shared, command)?;
     admit_by_latest_samples(model, command)
         .or_else(|why| if needs_fresh_sample(model, command) { Ok(()) } else { Err(why) })
+}
+
+/// Whether the lesson's task lets the learner run the command.
+pub fn check_task_allows(shared: &Shared, command: &Command) -> ValidationResult {
+    shared.script.as_ref().and_then(|script| script.why_task_refuses(command)).map_or(Ok(()), Err)
 }
 
 /// What the user should know before confirming the command.

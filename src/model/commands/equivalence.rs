@@ -1,14 +1,16 @@
-//! Relations between commands: equivalence and inverse.
+//! Relations between commands: equivalence and inverse, and the state that a command leads to.
 
+use crate::model::commands::checks::is_streaming;
 use crate::model::commands::{
-    Command, LabCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction, RuleCommand, WorkloadCommand,
+    Command, HandoverCommand, LabCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction, RuleCommand,
+    WorkloadCommand,
 };
 use crate::model::replication::sync_rule::SyncRule;
-use crate::model::{Model, NodeName};
+use crate::model::{Lab, Model, Node, NodeName, Stamp};
 
 impl Command {
     /// Whether another command does the same in a lab with these nodes: a rule that means the same, a link named from its other end, a
-    /// statement with different whitespace. `heal` does what a single repair does.
+    /// statement with different whitespace or case. `heal` does what a single repair does.
     pub fn is_equivalent<'a>(&self, other: &Self, nodes: impl Iterator<Item = &'a NodeName> + Clone) -> bool {
         let ((group, wanted), (other_group, given)) = (self.split_group(), other.split_group());
         if group.zip(other_group).is_some_and(|(a, b)| a != b) {
@@ -43,6 +45,68 @@ impl Command {
         }
     }
 
+    /// Whether it is something that people also do on a server of their own, and whose effect the lab can't foresee.
+    pub fn is_by_hand(&self) -> bool {
+        self.sql().is_some()
+    }
+
+    /// Whether it lets the lab change the cluster. Commands for the clients don't, except for their `synchronous_commit`.
+    pub fn is_shortcut(&self) -> bool {
+        let command = self.split_group().1;
+        let is_for_clients = matches!(command, Self::Workload(one) if !matches!(one, WorkloadCommand::Commit(_)));
+        !(command.facts().read_only || command.is_by_hand() || is_for_clients)
+    }
+
+    /// Whether the cluster is in the state that this command leads to; None if samples can't show that. A crash and a clean stop leave the
+    /// same state: the node's log after `since`, and the learner's `last_command`, tell them apart.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the others are recognised as commands")]
+    pub fn is_in_effect(&self, lab: &Lab, since: Stamp, last_command: Option<&str>) -> Option<bool> {
+        let (group, command) = self.split_group();
+        let facts = command.facts();
+        let name = facts.creates.as_ref().or(facts.names.first());
+        let number = match group {
+            Some(group) => lab.group_index_by_name(group)?,
+            None => name.and_then(|name| lab.group_index_of_node(name)).unwrap_or(0),
+        };
+        let model = lab.group_at(number);
+        let is = |holds: &dyn Fn(&Node) -> bool| Some(name.and_then(|name| model.node(name)).is_some_and(holds));
+        let was = |power: PowerAction, node: &Node| {
+            last_command == Some(power.command_for(node.name.clone()).to_string().as_str())
+        };
+        let logged = |node: &Node, part: &str| node.logs.iter().any(|l| l.at >= since && l.line.text.contains(part));
+        let is_paused = |node: &Node| node.sample.as_ref().filter(|_| node.is_responding()).map(|s| s.replay_paused);
+        match command {
+            Self::Rule(RuleCommand::Sync(rule)) => {
+                Some(model.primary_sync_rule().is_some_and(|now| rule.is_equivalent(&now)))
+            }
+            Self::Node(NodeCommand::PowerAction(power, _)) => match power {
+                PowerAction::Kill => is(&|n| {
+                    n.is_down()
+                        && !was(PowerAction::Stop, n)
+                        && !logged(n, "received fast shutdown")
+                        && !logged(n, "received smart shutdown")
+                }),
+                PowerAction::Stop => {
+                    is(&|n| n.is_down() && !was(PowerAction::Kill, n) && !logged(n, "received immediate shutdown"))
+                }
+                PowerAction::Start | PowerAction::Thaw => is(&Node::is_responding),
+                PowerAction::Freeze => is(&Node::is_frozen),
+                PowerAction::Restart => None,
+            },
+            Self::Node(NodeCommand::PauseReplay(_)) => is(&|n| is_paused(n) == Some(true)),
+            Self::Node(NodeCommand::ResumeReplay(_)) => is(&|n| is_paused(n) == Some(false)),
+            Self::Handover(HandoverCommand::Promote(_)) => is(&Node::is_primary_now),
+            Self::Handover(HandoverCommand::Fence(_)) => is(&Node::is_down),
+            Self::Member(MemberCommand::Follow { upstream, .. }) => {
+                is(&|n| n.follows(upstream) && is_streaming(model, n))
+            }
+            Self::Member(MemberCommand::Rejoin { .. } | MemberCommand::Add { .. }) => {
+                is(&|n| n.is_standby() && is_streaming(model, n))
+            }
+            _ => None,
+        }
+    }
+
     /// The command that undoes this one, if a single one does; `model` is as it was before.
     #[expect(clippy::wildcard_enum_match_arm, reason = "no single command undoes any other")]
     pub fn inverse(&self, model: Model) -> Option<Self> {
@@ -73,9 +137,31 @@ impl Command {
     }
 }
 
-/// A statement without what makes no difference to PostgreSQL: whitespace around and between words, and the last semicolon.
+/// A statement without what makes no difference to PostgreSQL: case and extra whitespace outside quotes, and the last semicolon.
 fn normalize_sql(sql: &str) -> String {
-    sql.trim().trim_end_matches(';').split_whitespace().collect::<Vec<_>>().join(" ")
+    let is_word = |c: char| c.is_alphanumeric() || "_'\"".contains(c);
+    let (mut out, mut closing_quote, mut after_space) = (String::new(), None, false);
+    let mut rest = sql.trim().trim_end_matches(';');
+    while let Some(c) = rest.chars().next() {
+        // `$tag$` quotes like an apostrophe.
+        let tag = rest.strip_prefix('$').map(|body| body.trim_start_matches(|c: char| c.is_alphabetic() || c == '_'));
+        let tag_len = tag.filter(|after| after.starts_with('$')).map(|after| rest.len() - after.len() + 1);
+        let (token, after) = rest.split_at(tag_len.unwrap_or(c.len_utf8()));
+        rest = after;
+        if closing_quote.is_some() {
+            closing_quote.take_if(|quote| *quote == token);
+            out.push_str(token);
+        } else if c.is_whitespace() {
+            after_space = true;
+        } else {
+            if std::mem::take(&mut after_space) && is_word(c) && out.ends_with(is_word) {
+                out.push(' ');
+            }
+            closing_quote = (tag_len.is_some() || "'\"".contains(c)).then_some(token);
+            out.push_str(&token.to_ascii_lowercase());
+        }
+    }
+    out
 }
 
 impl SyncRule {

@@ -10,7 +10,7 @@ use crate::model::commands::{Command, CommandOrigin, Rate};
 use crate::model::failover::detector::Probe;
 use crate::model::failover::election::PollAnswer;
 use crate::model::failover::lineage::Rejoined;
-use crate::model::lessons::script::Script;
+use crate::model::lessons::script::{GoalQuery, QueryRun, Script};
 use crate::model::nodes::sample::{NodeObservation, Observation, OtherSlots};
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::topology::{GroupName, Topology};
@@ -324,6 +324,8 @@ pub enum Msg {
     OtherSlots(NodeName, OtherSlots),
     /// The grade of an exam trial, and why.
     Graded(Trial, Grade, String),
+    /// The answer to a goal's query: its one value, or why it has none.
+    Queried(QueryRun, Result<String, String>),
     /// An operation ended.
     Done(OpId, OpOutcome),
     /// A message from the clients of the group with this number; without this wrapper it is from the first group's.
@@ -377,6 +379,8 @@ pub enum Effect {
     Probe(Option<u64>),
     /// Answer a command from outside: the operations to wait for, or why it is refused.
     Answer(u64, Result<Vec<OpId>, String>),
+    /// Run a goal's query; `Msg::Queried` answers it.
+    Query(QueryRun, GoalQuery),
     /// Close the lesson's sessions, even if a statement runs in them.
     CloseSql,
     /// Run a trial against the shop, with these keywords and values as its connection string.

@@ -26,6 +26,7 @@ pub fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
         Msg::Open(_)
         | Msg::Command(..)
         | Msg::Play(_)
+        | Msg::Queried(..)
         | Msg::Graded(..)
         | Msg::Phase(None, _)
         | Msg::Observed(Observation::Relays(_))

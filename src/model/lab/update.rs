@@ -1,6 +1,6 @@
 //! The only place where the model changes: it passes each message to the module that handles it.
 
-use crate::model::commands::{Command, CommandOrigin, member, outcomes, requests};
+use crate::model::commands::{Command, CommandOrigin, admit, member, outcomes, requests};
 use crate::model::failover::{client_failover, downtime, poll_standbys, promotion};
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::{Effect, Milestone, Msg, OpOutcome, OpOutput};
@@ -20,6 +20,7 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
         Msg::Open(opening) => initial_state::start_bring_up(lab, *opening),
         Msg::Command(command, origin) => on_command(lab, command, origin),
         Msg::Play(key) => playing::handle_playback_key(lab, key),
+        Msg::Queried(run, answer) => playing::on_goal_answer(lab, run, answer),
         Msg::Observed(Observation::Disk(free)) => disk::record_free_space(lab, free),
         Msg::Of(group, msg) if group < lab.group_count() => lab.with_group(group, |model| apply_to_group(model, *msg)),
         Msg::Done(id, OpOutcome { result: Ok(up @ OpOutput::BroughtUp { .. }), steps }) => {
@@ -74,7 +75,9 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
 fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> Vec<Effect> {
     let is_from_exam = lab.shared.is_from_exam(origin);
     let undo = command.inverse(lab.first_group());
-    let (answer, mut effects) = match routing::request_command(lab, command.clone(), origin) {
+    let is_learners = origin != CommandOrigin::Lab && !is_from_exam;
+    let allowed = if is_learners { admit::check_task_allows(&lab.shared, &command) } else { Ok(()) };
+    let (answer, mut effects) = match allowed.and_then(|()| routing::request_command(lab, command.clone(), origin)) {
         Ok((ops, effects)) => {
             if !is_from_exam {
                 playing::on_user_command(lab, &command, &ops, undo);
@@ -138,7 +141,7 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         }
         Msg::Tick => observations::run_periodic_checks(model),
         Msg::Stalled(ms) => observations::on_replab_stalled(model, ms),
-        Msg::Open(_) | Msg::Command(..) | Msg::Play(_) | Msg::Of(..) => Vec::new(),
+        Msg::Open(_) | Msg::Command(..) | Msg::Play(_) | Msg::Queried(..) | Msg::Of(..) => Vec::new(),
     }
 }
 

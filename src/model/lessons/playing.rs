@@ -4,12 +4,15 @@
 
 mod actions;
 mod checks;
+mod goal_queries;
 mod query;
 mod reader;
+mod target_state;
 mod task;
 mod texts;
 mod your_turn;
 
+pub use goal_queries::on_goal_answer;
 pub use reader::handle_playback_key;
 pub use your_turn::on_user_command;
 
@@ -84,6 +87,7 @@ impl<'a> LessonRunner<'a> {
 
     fn try_complete_step(&mut self) -> bool {
         let done = self.script().progress.command_or_attempt_index();
+        let is_watching = matches!(self.script().progress, StepProgress::Watching { .. });
         match self.current_step().kind.clone() {
             _ if self.is_left_to_the_learner() => self.finish_step(true, "left to the learner".to_owned()),
             StepKind::Task(_) => self.finish_step(true, String::new()),
@@ -94,7 +98,8 @@ impl<'a> LessonRunner<'a> {
             StepKind::Say(_) | StepKind::Observe(_) => self.poll_text_step(String::new()),
             StepKind::Ask(question) => self.poll_question_step(&question),
             StepKind::Reveal(of) => self.poll_text_step(self.script().revealed(of)),
-            StepKind::Do(_) | StepKind::Together(_) if self.waits_for_learner() => false,
+            StepKind::Do(_) | StepKind::Together(_) if self.waits_for_learner() => self.finish_if_target_is_reached(),
+            StepKind::Do(_) | StepKind::Together(_) if is_watching => self.poll_target_state(),
             StepKind::Do(commands) if done < commands.len() => self.run_commands(&commands[done..=done]),
             StepKind::Together(commands) if done == 0 => self.run_commands(&commands),
             StepKind::Do(_) | StepKind::Together(_) => self.on_action_succeeded(String::new()),
@@ -131,7 +136,7 @@ impl<'a> LessonRunner<'a> {
         let (ms, after) =
             (self.now().ms_since(self.step_started_at()), self.lab.shared.journal.total_entries_written());
         if !ok {
-            let name = &self.current_step().name;
+            let name = self.current_step().name_for_result(ok);
             let text = if detail.starts_with(name) { detail.clone() } else { format!("{name}: {detail}") };
             self.log_to_journal(Tone::Bad, text);
         }

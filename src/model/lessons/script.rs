@@ -10,6 +10,7 @@ use crate::model::nodes::topology::Topology;
 use crate::model::work::comparison::ComparisonSubject;
 use crate::model::{OpId, Stamp};
 
+mod goal;
 mod highlight;
 mod pace;
 mod query;
@@ -18,6 +19,7 @@ mod statements;
 mod step;
 mod task;
 
+pub use goal::{GoalProgress, GoalQuery, QueryReading, QueryRun};
 pub use highlight::{HighlightTarget, SCREEN_PARTS, ScreenPart};
 pub use query::{ExpectedResult, LessonQuery, summarize_result};
 pub use question::{HiddenEntries, QuizQuestion, without_predictions};
@@ -131,6 +133,15 @@ pub struct Script {
     /// Which conditions of the current goal hold now.
     #[serde(default)]
     pub met: Vec<bool>,
+    /// The learner's progress in the current step.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub goal: GoalProgress,
+    /// Whether steps and goals are recognised by their effect. False in older recordings, which must replay as they were played.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub by_effect: bool,
+    /// Whether the learner may have changed the cluster in a way that the lesson didn't plan, since the last rebuild or goal.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub learner_acted: bool,
     /// Whether the lab shows its own solution for the current goal.
     #[serde(default)]
     #[serde(rename = "shows_way")]
@@ -170,11 +181,15 @@ pub struct Script {
     pub scenes: Vec<String>,
 }
 
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
 impl Script {
     /// A lesson that has not started.
     pub fn new(name: &str, title: &str, summary: &str, steps: Vec<Step>) -> Self {
         let [name, title, summary] = [name, title, summary].map(str::to_owned);
-        Self { name, title, summary, steps, ..Self::default() }
+        Self { name, title, summary, steps, by_effect: true, ..Self::default() }
     }
 
     /// Its name without directory and extension, safe to share.
@@ -244,6 +259,7 @@ impl Script {
     pub(in crate::model) fn go_to(&mut self, step: usize) {
         (self.at, self.progress, self.hints) = (step, StepProgress::NotStarted, 0);
         (self.reread, self.last_mismatch, self.condition_broken_at) = (None, None, None);
+        self.goal = GoalProgress::default();
     }
 
     /// Whether a user is reading: false in a headless run and during a jump.

@@ -118,10 +118,7 @@ pub fn next_step(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
 
 pub fn why_next_step_is_blocked(model: Model) -> Option<String> {
     let Some(script) = &model.shared.script else { return running_lesson(model).err() };
-    if script.suspending_command(model.shared.now).is_some()
-        || script.expected_command().is_some()
-        || script.reread.is_some()
-    {
+    if script.suspending_command(model.shared.now).is_some() || script.is_learners_turn() || script.reread.is_some() {
         return None;
     }
     let why = match script.progress {
@@ -130,9 +127,7 @@ pub fn why_next_step_is_blocked(model: Model) -> Option<String> {
         }
         _ if script.is_over() => "the lesson is over; X leaves it, and the lab stays",
         StepProgress::Asking(_) => "the lesson asks: answer with a digit, or H for a hint",
-        _ if !script.current_goal_conditions().is_empty() => {
-            "the lesson continues when the goal is reached; H gives a hint"
-        }
+        _ if script.has_open_task() => "the lesson continues when the goal is reached; H gives a hint",
         StepProgress::Reading(_) => return None,
         _ => "the lesson continues when this step is done",
     };

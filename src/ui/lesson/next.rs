@@ -33,6 +33,17 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
             let text = format!(" resets the lab for the lesson: you ran `{command}`");
             return badged_lines(widgets::badge("Space", theme.badge_good), &text, width, theme);
         }
+        if script.is_learners_turn() && script.goal.is_already_reached {
+            return vec![prompt_line("Space", " continues: this is done already", "", theme)];
+        }
+        if let Some(why) = &script.goal.dead_end {
+            return badged_lines(
+                widgets::badge("✖", theme.badge_bad),
+                &format!(" {why}: `[` restarts the chapter"),
+                width,
+                theme,
+            );
+        }
         if let Some(wanted) = script.expected_command() {
             let how = instructions_for(wanted, model, view);
             let why_not = || check_admission(model, wanted).err().filter(|_| !wanted.targets_other_group(model));
@@ -91,13 +102,13 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
         (Some(StepKind::Wait { condition, within_ms }), StepProgress::Watching { since, .. }) => {
             format!(
                 "until {}  {} of {}",
-                view.describe_goal(condition, model),
+                condition.describe_as_goal(model),
                 age(since),
                 metrics::format_duration_setting(*within_ms)
             )
         }
         (Some(StepKind::Expect { condition, .. }), StepProgress::Watching { since, .. }) => {
-            format!("until {}  {}", view.describe_goal(condition, model), age(since))
+            format!("until {}  {}", condition.describe_as_goal(model), age(since))
         }
         (Some(StepKind::Pause(ms)), StepProgress::Watching { since, .. }) => {
             format!("pauses  {} of {}", age(since), metrics::format_duration_setting(*ms))
@@ -112,7 +123,11 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
 
 fn open_goal_line(script: &Script, width: usize, theme: &Theme) -> Line<'static> {
     let solution = if script.can_show_solution() { "   H: a solution" } else { "" };
-    let text = if width >= 60 { " until the goal is reached   : types a command" } else { "" };
+    let text = match script.current_step() {
+        _ if width < 60 => "",
+        Some(step) if step.shell_only => " until the goal is reached, with shell and SQL only",
+        _ => " until the goal is reached   : types a command",
+    };
     prompt_line("Your turn", text, if has_hints_left(script) { "   H: a hint" } else { solution }, theme)
 }
 

@@ -24,15 +24,15 @@ say = "Later"
 "#;
 
 impl Lab {
-    fn asked(&mut self, command: &str) {
+    pub(super) fn asked(&mut self, command: &str) {
         self.msg(Msg::Command(command.parse().unwrap(), CommandOrigin::User));
     }
 
-    fn is_yours(&self) -> bool {
+    pub(super) fn is_yours(&self) -> bool {
         matches!(self.script().progress, StepProgress::AwaitingLearner(_))
     }
 
-    fn set_state(&mut self, node: &str, state: NodeState) {
+    pub(super) fn set_state(&mut self, node: &str, state: NodeState) {
         self.msg(Msg::Observed(Observation::Node(name(node), NodeObservation::State(state))));
     }
 
@@ -44,7 +44,7 @@ impl Lab {
         self.wait(3_000);
     }
 
-    fn last(&self) -> &str {
+    pub(super) fn last(&self) -> &str {
         &self.model.shared.journal.entries().last().unwrap().text
     }
 }

@@ -24,24 +24,53 @@ impl Condition {
         format!("{wanted} ({when}: {})", self.metric.quantity.format_rounded(&value))
     }
 
-    fn describe_target(&self) -> String {
-        let value = self.metric.quantity.format_rounded(&self.value);
-        let words = match (self.quantity_name(), self.cmp, value.as_str()) {
-            ("rule", Comparison::Ne, "off") => return "a rule is set".to_owned(),
-            ("rule", Comparison::Eq, "off") => return "no rule is set".to_owned(),
-            ("verdict", Comparison::Eq, "sound") => return "no guaranteed write is lost".to_owned(),
-            ("exam", Comparison::NotContains, "running") => return "the exam is over".to_owned(),
-            ("primary", Comparison::Ne, name) => return format!("a primary other than {name}"),
-            (_, Comparison::Eq, value) => value.to_owned(),
-            (_, Comparison::Ne, value) => format!("not {value}"),
-            (_, Comparison::Lt, value) => format!("less than {value}"),
-            (_, Comparison::Le, value) => format!("at most {value}"),
-            (_, Comparison::Gt, value) => format!("more than {value}"),
-            (_, Comparison::Ge, value) => format!("at least {value}"),
-            (_, Comparison::Contains, part) => format!("a text with \"{part}\""),
-            (_, Comparison::NotContains, part) => format!("a text without \"{part}\""),
+    /// The current value, and apart from it the target: "acknowledged writes that are lost: 80; goal: 0".
+    pub fn describe_progress(&self, model: Model) -> String {
+        let (metric, phrase) = (&self.metric, self.target_phrase());
+        let (holds, value) = self.holds_with_value(model);
+        let command = metric.reading_command().filter(|_| metric.needs_new_reading(model));
+        let current = match (command, &phrase) {
+            (Some(command), Some(phrase)) => return metric.prefix_with_group_name(format!("{phrase}: run {command}")),
+            (Some(command), None) => metric.quantity.fill_template(metric.of.as_ref(), &format!("run {command}")),
+            // The value could give the cause of an incident away.
+            (None, Some(phrase)) if holds => return metric.prefix_with_group_name(phrase.clone()),
+            (None, _) if holds && self.cmp == Comparison::Eq => return metric.describe(&value),
+            (None, _) => metric.quantity.describe(metric.of.as_ref(), &value),
         };
-        self.metric.quantity.fill_template(self.metric.of.as_ref(), &words)
+        metric.prefix_with_group_name(format!("{current}; goal: {}", phrase.unwrap_or_else(|| self.target_value())))
+    }
+
+    /// The condition in words.
+    pub(in crate::model) fn describe_target(&self) -> String {
+        self.target_phrase()
+            .unwrap_or_else(|| self.metric.quantity.fill_template(self.metric.of.as_ref(), &self.target_value()))
+    }
+
+    /// The words of a condition that its quantity's sentence would describe badly.
+    fn target_phrase(&self) -> Option<String> {
+        let value = self.metric.quantity.format_rounded(&self.value);
+        Some(match (self.quantity_name(), self.cmp, value.as_str()) {
+            ("rule", Comparison::Ne, "off") => "a rule is set".to_owned(),
+            ("rule", Comparison::Eq, "off") => "no rule is set".to_owned(),
+            ("verdict", Comparison::Eq, "sound") => "no guaranteed write is lost".to_owned(),
+            ("exam", Comparison::NotContains, "running") => "the exam is over".to_owned(),
+            ("primary", Comparison::Ne, name) => format!("a primary other than {name}"),
+            _ => return None,
+        })
+    }
+
+    fn target_value(&self) -> String {
+        let value = self.metric.quantity.format_rounded(&self.value);
+        match (self.cmp, value.as_str()) {
+            (Comparison::Eq, value) => value.to_owned(),
+            (Comparison::Ne, value) => format!("not {value}"),
+            (Comparison::Lt, value) => format!("less than {value}"),
+            (Comparison::Le, value) => format!("at most {value}"),
+            (Comparison::Gt, value) => format!("more than {value}"),
+            (Comparison::Ge, value) => format!("at least {value}"),
+            (Comparison::Contains, part) => format!("a text with \"{part}\""),
+            (Comparison::NotContains, part) => format!("a text without \"{part}\""),
+        }
     }
 }
 

@@ -55,13 +55,33 @@ impl Metric {
     /// When its value was read, if it isn't live: by the last `verify`, or by the last comparison of two copies.
     pub fn last_measured_at(&self, model: Model) -> Option<Stamp> {
         let verified = model.verification.as_ref().filter(|_| self.belongs_to_group(model)).map(|read| read.at);
+        match self.reading_command()? {
+            "diff" => model.shared.copies.as_ref().map(|_| model.shared.compared_at),
+            _ => verified,
+        }
+    }
+
+    /// The command that reads it, if it isn't live.
+    pub(super) fn reading_command(&self) -> Option<&'static str> {
         match self.quantity.name {
-            "copies" => model.shared.copies.as_ref().map(|_| model.shared.compared_at),
+            "copies" => Some("diff"),
             // Only `verify` finds these out.
             "lost" | "acked_lost" | "stranded" | "verdict" | "present" | "missing" | "only_on" | "lost_if_it_loses"
-            | "rows" | "differing" | "unexpected_rows" | "only_here" | "not_arrived" | "overwritten" => verified,
+            | "rows" | "differing" | "unexpected_rows" | "only_here" | "not_arrived" | "overwritten" => Some("verify"),
             _ => None,
         }
+    }
+
+    /// Whether it isn't live, and its last reading says nothing about the present: there is none, a node has been promoted or has
+    /// rejoined since, or it counts losses on a primary that couldn't be read.
+    pub fn needs_new_reading(&self, model: Model) -> bool {
+        let Some(command) = self.reading_command() else { return false };
+        let Some(at) = self.last_measured_at(model) else { return true };
+        let has_changed = model.timelines.iter().any(|timeline| timeline.at > at)
+            || model.rejoins.iter().any(|(rejoined, ..)| *rejoined > at);
+        let counts_losses = ["lost", "acked_lost", "stranded"].contains(&self.quantity.name);
+        let verified = model.verification.as_ref().filter(|_| command == "verify");
+        has_changed || verified.is_some_and(|read| read.primary != model.primary || (counts_losses && !read.evaluated))
     }
 
     /// Whether it is a metric of this group.

@@ -54,6 +54,7 @@ impl LessonRunner<'_> {
         let index = self.script().progress.command_or_attempt_index();
         if index == 0 {
             self.mark_action_start();
+            self.script_mut().goal.is_learners_attempt = false;
         }
         let mut all = Vec::new();
         for command in commands {
@@ -108,26 +109,34 @@ impl LessonRunner<'_> {
             Some(part) => {
                 self.fail_step_and_end_lesson(format!("nothing was refused; \"{part}\" was the expected reason"))
             }
+            None if self.current_step().has_target_state() => {
+                self.script_mut().goal.readings.clear();
+                self.script_mut().progress = StepProgress::Watching { since: self.now(), held: None };
+                true
+            }
             None => self.finish_step(true, detail),
         }
     }
 
-    /// A command failed or was refused. That ends the lesson, unless the step expects it or the learner can try again.
+    /// A command failed or was refused. That ends the lesson, unless the step expects it or the learner may be the cause.
     pub(super) fn on_action_failed(&mut self, why: String) -> bool {
         if self.is_step_in_shown_solution() {
             self.log_to_journal(Tone::Warn, &why);
             return self.finish_step(true, why);
         }
+        let script = self.script();
+        let is_learners_turn = self.current_step().by_learner && script.is_interactive();
         match self.current_step().refused.clone() {
             Some(part) if why.contains(&part) => self.finish_step(true, format!("refused, as expected: {why}")),
             Some(part) => self.fail_step_and_end_lesson(format!("{why}; \"{part}\" was the expected reason")),
-            None if self.current_step().by_learner && self.script().is_interactive() => {
+            None if is_learners_turn && (script.goal.is_learners_attempt || !script.by_effect) => {
                 self.log_to_journal(Tone::Warn, format!("{why}; try again, or `[` restarts the chapter"));
                 self.keep_step_waiting(StepProgress::AwaitingLearner(self.now()))
             }
-            None if self.suspend_if_learner_deviated() => {
+            None if !is_learners_turn && self.suspend_if_learner_deviated() => {
                 self.keep_step_waiting(StepProgress::AwaitingLearner(self.now()))
             }
+            None if self.rebuild_if_learner_acted(&why) => false,
             None => self.fail_step_and_end_lesson(why),
         }
     }

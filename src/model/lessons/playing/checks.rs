@@ -32,7 +32,7 @@ impl LessonRunner<'_> {
 
     /// An interactive lesson stops, as its next texts would be wrong. A headless one stops only at a failed `wait`: other checks are still useful.
     pub(super) fn on_check_failed(&mut self, seen: CheckEvidence) -> bool {
-        if self.suspend_if_learner_deviated() {
+        if self.suspend_if_learner_deviated() || self.rebuild_if_learner_acted(&seen.wording) {
             return false;
         }
         let stops = self.script().interactive || matches!(self.current_step().kind, StepKind::Wait { .. });
@@ -55,8 +55,9 @@ impl LessonRunner<'_> {
             self.keep_step_waiting(StepProgress::Watching { since, held: None });
             return WatchResult::Pending;
         }
-        let checked: Vec<_> = conditions.iter().map(|condition| (condition, self.lab.check(condition))).collect();
-        let holds = checked.iter().all(|(_, (holds, _))| *holds);
+        let checked: Vec<_> = conditions.iter().map(|condition| (condition, self.check(condition))).collect();
+        let holds = checked.iter().all(|(_, (holds, _))| *holds)
+            && self.script().current_goal_queries().all(|(query, reading)| query.is_met(reading));
         // If some don't hold, only these are shown.
         let shown: Vec<_> =
             checked.into_iter().filter(|(_, (met, _))| *met == holds).map(|(c, (_, value))| (c, value)).collect();
@@ -64,21 +65,33 @@ impl LessonRunner<'_> {
             if let StepProgress::Watching { held: Some(held), .. } = self.script().progress { held } else { now };
         let waited = now.ms_since(since);
         if holds && now.ms_since(held) >= hold_for_ms {
-            return WatchResult::Held(self.collect_evidence(&shown, waited, ""));
+            return WatchResult::Held(self.collect_evidence(&shown, true, waited, ""));
         }
         if !holds && waited >= within_ms {
             // A check without a time limit says enough by its value. After a timeout the log may have the reason.
             let node = shown.first().and_then(|(condition, _)| condition.node());
             let logged = if within_ms > 0 { self.recent_log_excerpt(node) } else { String::new() };
-            return WatchResult::Missed(self.collect_evidence(&shown, waited, &logged));
+            return WatchResult::Missed(self.collect_evidence(&shown, false, waited, &logged));
         }
         self.keep_step_waiting(StepProgress::Watching { since, held: holds.then_some(held) });
         WatchResult::Pending
     }
 
+    /// Whether a condition holds, and its value. A goal doesn't count a reading that is out of date.
+    pub(super) fn check(&self, condition: &Condition) -> (bool, QuantityValue) {
+        let is_goal = self.script().by_effect && !self.script().current_goal_conditions().is_empty();
+        let is_outdated = |group| condition.metric().needs_new_reading(self.lab.group_at(group));
+        if is_goal && self.lab.group_of(condition).is_some_and(is_outdated) {
+            return (false, QuantityValue::Unknown);
+        }
+        self.lab.check(condition)
+    }
+
+    /// These values, and the step's queries that are `met` or those that are not.
     fn collect_evidence(
         &self,
         values: &[(&Condition, QuantityValue)],
+        met: bool,
         waited_ms: u64,
         recent_log_text: &str,
     ) -> CheckEvidence {
@@ -90,7 +103,9 @@ impl LessonRunner<'_> {
                 (format!("{condition}: it is {}", condition.format_value(value)), condition.metric().describe(value))
             }
         };
-        let (details, wording): (Vec<_>, Vec<_>) = values.iter().map(both).unzip();
+        let queries = self.script().current_goal_queries().filter(|(query, reading)| query.is_met(*reading) == met);
+        let answers = queries.map(|(query, reading)| (query.describe(reading), query.describe(reading)));
+        let (details, wording): (Vec<_>, Vec<_>) = values.iter().map(both).chain(answers).unzip();
         let waited = if waited_ms < 10_000 { format!("{waited_ms} ms") } else { format!("{} s", waited_ms / 1_000) };
         CheckEvidence {
             detail: format!("{} (after {waited_ms} ms){recent_log_text}", details.join("; ")),
@@ -121,7 +136,7 @@ impl LessonRunner<'_> {
 
     /// Whether every node that answers was sampled after `since`: what was seen before an action must not meet an expectation after it.
     /// A node that stops answering is waited for two seconds at most.
-    fn all_sampled_since(&self, since: Stamp) -> bool {
+    pub(super) fn all_sampled_since(&self, since: Stamp) -> bool {
         let is_sampled = |node: &Node| node.sample_started_at().is_some_and(|began| began >= since);
         self.now().ms_since(since) > 2_000 || self.nodes().filter(|node| node.is_responding()).all(is_sampled)
     }

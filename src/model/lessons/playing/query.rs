@@ -41,6 +41,9 @@ impl LessonRunner<'_> {
             self.script_mut().last_mismatch = is_only_wrong.then_some(why);
             return self.move_to_command_index(tries + 1, None);
         }
+        if self.rebuild_if_learner_acted(&why) {
+            return false;
+        }
         let continues = self.is_step_in_shown_solution() || (is_only_wrong && !self.script().interactive);
         self.finish_step(false, format!("{why} after {waited} ms{logged}"));
         continues || self.end_lesson_early()

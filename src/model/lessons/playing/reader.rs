@@ -44,6 +44,7 @@ fn resume_lesson(lab: &mut Lab) {
         }
         StepProgress::NotStarted => {}
     }
+    script.goal.readings.clear();
     script.autoplay_since = script.autoplay_since.map(|_| now);
     let caveat = if script.is_over() { "" } else { "; it expects the cluster as it left it: [ rebuilds it" };
     lab.log(Actor::User, Tone::Plain, format!("back at the lesson \"{}\"{caveat}", script.title));
@@ -78,6 +79,8 @@ impl LessonRunner<'_> {
             script.reread = next.filter(|_| next != script.latest_text_index());
             // The reading time restarts: the user comes from an earlier text.
             script.autoplay_since = script.autoplay_since.map(|_| now);
+        } else if is_learners_turn && script.goal.is_already_reached {
+            self.finish_step(true, "done already".to_owned());
         } else if (is_learners_turn && script.interfering_command.is_some()) || script.suspending_command(now).is_some()
         {
             self.jump_to_step(self.script().current_index());
@@ -143,12 +146,31 @@ impl LessonRunner<'_> {
         script.results.clear();
         script.statements.clear();
         (script.interfering_command, script.deviating_command, script.showing_solution) = (None, None, false);
+        script.learner_acted = false;
         let name = match script.steps.get(target_step).and_then(|step| step.chapter.as_ref()) {
             _ if target_step == 0 => "the beginning".to_owned(),
             Some(chapter) => format!("\"{chapter}\""),
             None => format!("step {}", target_step + 1),
         };
         self.log_to_journal(Tone::Plain, format!("{what} to {name}"));
+    }
+
+    /// A step of the lab has failed. If the learner may be the cause, the cluster is rebuilt and the step runs again; a second failure
+    /// stands. Returns whether it is rebuilt.
+    pub(super) fn rebuild_if_learner_acted(&mut self, why: &str) -> bool {
+        let script = self.script();
+        if !(script.by_effect && script.learner_acted && script.is_interactive()) || script.showing_solution {
+            return false;
+        }
+        // The learner has already left this action to the lab.
+        let (target, skipped) = (script.at + usize::from(self.current_step().by_learner), script.skipped);
+        self.log_to_journal(
+            Tone::Warn,
+            format!("{why}; your own changes may be the cause, so the lab tries once more"),
+        );
+        self.jump_to_step(target);
+        self.script_mut().skipped = skipped;
+        true
     }
 
     /// A jump resets the cluster first. Returns whether the lesson may continue.

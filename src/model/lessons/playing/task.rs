@@ -4,7 +4,9 @@ use crate::model::lab::journal::Tone;
 use crate::model::lessons::condition::Condition;
 use crate::model::lessons::playing::LessonRunner;
 use crate::model::lessons::playing::checks::WatchResult;
-use crate::model::lessons::script::StepProgress;
+use crate::model::lessons::script::{GoalProgress, StepProgress};
+
+const WRITES_ARE_LOST: &str = "acknowledged writes are lost, and they can't be recovered from here";
 
 impl LessonRunner<'_> {
     /// Whether the current step belongs to the lab's solution, and is left to the learner.
@@ -19,7 +21,11 @@ impl LessonRunner<'_> {
 
     /// Checks a goal. A learner has unlimited time.
     pub(super) fn poll_goal_step(&mut self, conditions: &[Condition], within_ms: u64, hold_for_ms: u64) -> bool {
-        self.script_mut().met = conditions.iter().map(|condition| self.lab.check(condition).0).collect();
+        self.refresh_goal();
+        if let Some(why) = self.forbidden_state() {
+            return self.fail_step_and_end_lesson(why);
+        }
+        self.script_mut().goal.dead_end = self.loss_since_task_began().map(str::to_owned);
         let is_learners = self.script().is_interactive() && !self.script().showing_solution;
         let moved = match self.poll_conditions(conditions, if is_learners { u64::MAX } else { within_ms }, hold_for_ms)
         {
@@ -39,7 +45,22 @@ impl LessonRunner<'_> {
         // What the learner did for the goal is part of the lesson.
         let script = self.script_mut();
         (script.showing_solution, script.interfering_command, script.deviating_command) = (false, None, None);
+        script.learner_acted = false;
         moved
+    }
+
+    /// What the task forbids, if it has happened.
+    fn forbidden_state(&self) -> Option<String> {
+        let mut forbidden = self.current_step().forbidden.iter();
+        let broken = forbidden.find(|condition| self.lab.check(condition).0)?;
+        self.all_sampled_since(self.step_started_at())
+            .then(|| format!("{}, and the task forbids that", broken.describe_target()))
+    }
+
+    /// The loss that makes the goal unreachable, if `verify` has found one.
+    fn loss_since_task_began(&self) -> Option<&'static str> {
+        let task_step = self.script().latest_text_index()?;
+        self.why_goal_is_unreachable(task_step).filter(|why| *why == WRITES_ARE_LOST)
     }
 
     /// Why the goal is unreachable from here, if so: writes were lost since the task began, and the goal counts them.
@@ -54,9 +75,7 @@ impl LessonRunner<'_> {
         let promoted = group.timelines.iter().any(|timeline| timeline.at > began);
         match group.verification.as_ref().filter(|read| read.at > began) {
             // What another server still has can be recovered, unless clients have written to a new primary meanwhile.
-            Some(read) if (promoted || read.lost > read.stranded) && !self.lab.check(losses).0 => {
-                Some("acknowledged writes are lost, and they can't be recovered from here")
-            }
+            Some(read) if (promoted || read.lost > read.stranded) && !self.lab.check(losses).0 => Some(WRITES_ARE_LOST),
             None if promoted && group.unsafe_election.is_some() => Some(
                 "the new primary may lack acknowledged writes (`verify` counts them), and they can't be recovered from here",
             ),
@@ -74,6 +93,7 @@ impl LessonRunner<'_> {
         script.results.truncate(begins);
         script.statements.retain(|one| one.step < begins);
         (script.at, script.progress, script.showing_solution) = (begins, StepProgress::NotStarted, true);
+        script.goal = GoalProgress::default();
         script.hints_taken += 1;
         self.log_to_journal(Tone::Plain, "the lab shows one solution");
     }

@@ -1,4 +1,4 @@
-//! Actions left to the learner: the lesson continues once the learner runs the command, or `Space` lets the lab run it.
+//! Actions left to the learner: the lesson continues once the learner runs the command or reaches its `target_state`, or `Space` lets the lab run it.
 //! If the learner does something else, the lesson is suspended until the cluster matches it again.
 
 use crate::model::commands::Command;
@@ -14,14 +14,26 @@ pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Opt
         return;
     };
     let names = playing.lab.groups.iter().flat_map(Group::node_names);
-    if playing.script().expected_command().is_some_and(|wanted| wanted.is_equivalent(command, names)) {
+    let script = playing.script();
+    // Older recordings compared SQL word by word.
+    let words = |command: &Command| {
+        command.sql().map(|sql| sql.text.trim().trim_end_matches(';').split_whitespace().collect::<Vec<_>>().join(" "))
+    };
+    let is_wanted = |wanted: &Command| {
+        wanted.is_equivalent(command, names) && (script.by_effect || words(wanted) == words(command))
+    };
+    if script.expected_command().is_some_and(is_wanted) {
         playing.mark_action_start();
+        playing.script_mut().goal.is_learners_attempt = true;
         playing.script_mut().record_sql(command, ops);
         playing.script_mut().progress =
             StepProgress::Running { index: 0, ops: Some(ops.to_vec()), since: playing.now() };
-    } else if !command.facts().read_only && command.sql().is_none() {
-        // A read-only command doesn't disturb the lesson.
-        playing.record_deviation(command, undo);
+    } else if !command.facts().read_only {
+        playing.script_mut().learner_acted = true;
+        // What the others do is unknown: they may only look.
+        if !command.is_by_hand() {
+            playing.record_deviation(command, undo);
+        }
     }
 }
 

@@ -98,7 +98,7 @@ impl Script {
     /// The highlights of the current text.
     pub fn highlights(&self) -> &[HighlightTarget] {
         // Before the first hint, a mark would give away the cause of an incident.
-        let gives_away = !self.current_goal_conditions().is_empty() && self.hints == 0;
+        let gives_away = self.has_open_task() && self.hints == 0;
         let step = self.displayed_text_step().filter(|_| self.reread.is_none() && !gives_away);
         step.map_or(&[], |step| &step.highlights)
     }

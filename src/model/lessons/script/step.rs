@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::commands::Command;
 use crate::model::lessons::condition::{Condition, Metric};
-use crate::model::lessons::script::{ExpectedResult, HighlightTarget, LessonQuery, QuizQuestion};
+use crate::model::lessons::script::{ExpectedResult, GoalQuery, HighlightTarget, LessonQuery, QuizQuestion};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum StepKind {
@@ -74,7 +74,7 @@ pub struct Step {
     pub may_fail: bool,
     /// For a `do`: the time limit of each command, if the file sets one.
     pub within_ms: Option<u64>,
-    /// For a `do` with one command: whether the learner runs it in an interactive lesson.
+    /// For a `do`: whether the learner runs it in an interactive lesson.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(rename = "you")]
     pub by_learner: bool,
@@ -105,6 +105,18 @@ pub struct Step {
     /// For a text: what must hold while it is read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holds: Option<Condition>,
+    /// For a `do` that the learner runs: the conditions of its target state.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub done: Vec<Condition>,
+    /// For a goal or a target state: the queries that must give their values, too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub queries: Vec<GoalQuery>,
+    /// For a goal: the task fails as soon as one of these holds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub forbidden: Vec<Condition>,
+    /// For a goal: whether the learner may change the cluster only in the shell and with SQL.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shell_only: bool,
 }
 
 impl Step {
@@ -143,8 +155,14 @@ impl Step {
         match &self.kind {
             Wait { condition, .. } | Expect { condition, .. } => std::slice::from_ref(condition),
             Goal { conditions, .. } => conditions,
-            Say(_) | Observe(_) | Do(_) | Together(_) | Pause(_) | Sql(_) | Ask(_) | Reveal(_) | Task(_) => &[],
+            Do(_) | Together(_) => &self.done,
+            Say(_) | Observe(_) | Pause(_) | Sql(_) | Ask(_) | Reveal(_) | Task(_) => &[],
         }
+    }
+
+    /// Its name in a sentence about its result.
+    pub fn name_for_result(&self, ok: bool) -> &str {
+        if !ok && matches!(self.kind, StepKind::Goal { .. }) { "the goal is not reached" } else { &self.name }
     }
 
     /// The commands that it runs.
@@ -204,7 +222,7 @@ impl StepResult {
     /// The result of a check for the user, such as "acknowledged writes: 21, after 250 ms". If the check has a name of its own, that comes first.
     pub fn describe(&self, step: &Step) -> String {
         let condition = if let [condition] = step.conditions() { condition.text.as_str() } else { "" };
-        let named = if step.name == condition { "" } else { step.name.as_str() };
+        let named = if step.name == condition { "" } else { step.name_for_result(self.ok) };
         let seen = if self.wording.is_empty() { self.detail.as_str() } else { self.wording.as_str() };
         let seen = seen.strip_prefix(named).unwrap_or(seen).trim_start_matches([':', ' ']);
         match (named, seen) {

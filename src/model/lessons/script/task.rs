@@ -2,18 +2,21 @@
 
 use std::ops::Range;
 
-use crate::model::lessons::condition::Condition;
+use crate::model::commands::Command;
 use crate::model::lessons::script::{Script, Step, StepKind};
 
 impl Script {
-    /// The conditions of the current goal; empty if the learner has no task now.
-    pub fn current_goal_conditions(&self) -> &[Condition] {
-        self.current_step().filter(|step| is_goal(step)).map_or(&[], Step::conditions)
+    /// Why the learner may not run this command now: the task allows only the shell and SQL.
+    pub fn why_task_refuses(&self, command: &Command) -> Option<String> {
+        let is_learners = self.is_interactive() && !self.showing_solution;
+        let is_restricted = is_learners && self.current_step().is_some_and(|step| step.shell_only);
+        (is_restricted && command.is_shortcut())
+            .then(|| "this task allows no lab commands that change the cluster: use the shell and SQL".to_owned())
     }
 
     /// The first step of the lab's solution for the current goal, if it has one.
     pub fn first_solution_step(&self) -> Option<usize> {
-        let before = self.steps.get(..self.at).filter(|_| !self.current_goal_conditions().is_empty())?;
+        let before = self.steps.get(..self.at).filter(|_| self.has_open_task())?;
         let steps = before.iter().rev().take_while(|step| step.is_solution).count();
         (steps > 0).then(|| self.at - steps)
     }

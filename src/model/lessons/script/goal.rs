@@ -1,0 +1,114 @@
+//! What the learner is to reach: the goal of a task, or the target state of a "Your turn". Both may have queries that the lab polls.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::lessons::condition::Condition;
+use crate::model::lessons::script::{Script, Step, StepKind, StepProgress};
+use crate::model::{NodeName, Stamp};
+
+/// How many characters of an answer are shown.
+const ANSWER_CHARS: usize = 80;
+
+/// A query that the lab repeats until it gives the value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GoalQuery {
+    /// What the screen calls it; None shows its text.
+    pub name: Option<String>,
+    /// The node that runs it.
+    pub node: NodeName,
+    /// It runs read-only, as the lesson's role.
+    pub sql: String,
+    /// The one value that it must give, as text.
+    pub value: String,
+}
+
+/// Identifies one run of a [`GoalQuery`], so that a late answer counts for no other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueryRun {
+    pub step: usize,
+    /// Its index among the step's queries.
+    pub index: usize,
+    /// When it was started.
+    pub asked: Stamp,
+}
+
+/// What is known of a [`GoalQuery`] since its step began.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueryReading {
+    /// The run that has no answer yet.
+    pub running: Option<QueryRun>,
+    /// When the last answer came, and its value or why it has none.
+    pub answer: Option<(Stamp, Result<String, String>)>,
+}
+
+/// The learner's progress in the current step.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GoalProgress {
+    /// One for each query of the step, once it is polled.
+    pub readings: Vec<QueryReading>,
+    /// Whether the target state of a "Your turn" was seen not to hold: only then can the learner reach it.
+    pub was_missed: bool,
+    /// Whether it has held since the step began, so that nothing is left to do.
+    pub is_already_reached: bool,
+    /// Whether the command in progress is the learner's, not the lab's.
+    pub is_learners_attempt: bool,
+    /// Why the goal can't be reached any more.
+    pub dead_end: Option<String>,
+}
+
+impl GoalQuery {
+    /// Whether its last answer is the value.
+    pub fn is_met(&self, reading: Option<&QueryReading>) -> bool {
+        matches!(reading.and_then(|r| r.answer.as_ref()), Some((_, Ok(value))) if *value == self.value)
+    }
+
+    /// Its last answer, and the target if that is another value: "grades on p: 2; goal: 3".
+    pub fn describe(&self, reading: Option<&QueryReading>) -> String {
+        let clip = |text: &str| {
+            let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
+            line.char_indices().nth(ANSWER_CHARS).map_or(line.clone(), |(at, _)| format!("{}…", &line[..at]))
+        };
+        let name = self.name.clone().unwrap_or_else(|| format!("{} on {}", clip(&self.sql), self.node));
+        let current = match reading.and_then(|r| r.answer.as_ref()) {
+            None => "unknown".to_owned(),
+            Some((_, Ok(value))) => clip(value),
+            Some((_, Err(why))) => format!("unknown ({})", clip(why)),
+        };
+        if self.is_met(reading) {
+            format!("{name}: {current}")
+        } else {
+            format!("{name}: {current}; goal: {}", self.value)
+        }
+    }
+}
+
+impl Step {
+    /// Whether it is a "Your turn" whose file says when it is done.
+    pub fn has_target_state(&self) -> bool {
+        self.by_learner && !(self.done.is_empty() && self.queries.is_empty())
+    }
+}
+
+impl Script {
+    /// Whether the lesson waits for the goal of a task.
+    pub fn has_open_task(&self) -> bool {
+        self.current_step().is_some_and(|step| matches!(step.kind, StepKind::Goal { .. }))
+    }
+
+    /// Whether the lesson waits for the learner to run the commands of a step.
+    pub fn is_learners_turn(&self) -> bool {
+        matches!(self.progress, StepProgress::AwaitingLearner(_)) && self.current_step().is_some_and(|s| s.by_learner)
+    }
+
+    /// The conditions that the learner is to make true now: a task's goal, or the target state of a "Your turn".
+    pub fn current_goal_conditions(&self) -> &[Condition] {
+        let step = self.current_step().filter(|step| self.has_open_task() || step.has_target_state());
+        step.map_or(&[], Step::conditions)
+    }
+
+    /// The queries of the current step, each with what is known of it.
+    pub fn current_goal_queries(&self) -> impl Iterator<Item = (&GoalQuery, Option<&QueryReading>)> {
+        let queries = self.current_step().into_iter().flat_map(|step| &step.queries);
+        queries.enumerate().map(|(index, query)| (query, self.goal.readings.get(index)))
+    }
+}

@@ -1,0 +1,84 @@
+//! Parses what the learner is to reach: the goal of a task, and the target state of a "Your turn".
+
+use crate::model::lessons::condition::Condition;
+use crate::model::lessons::script::{GoalQuery, Step, StepKind};
+use crate::scenario::spanned::{SpannedStep, TextSpans};
+use crate::scenario::steps::StepParser;
+use crate::scenario::table::{self, Span, SpannedText, TomlTable};
+
+/// `within` of a goal by default, counted from the last step of the built-in solution.
+const GOAL_WITHIN_MS: u64 = 60_000;
+/// Each query of a step has a connection of its own.
+const QUERIES_MAX: usize = 8;
+
+impl StepParser<'_, '_> {
+    pub(super) fn parse_task_goal(&mut self, task_span: &Span) -> SpannedStep {
+        if !self.table.has("goal") {
+            self.reader.error(task_span.clone(), "a task needs its goal: goal = \"waiting = 0\"");
+        }
+        let (conditions, spans) = self.parse_conditions("goal");
+        let within_ms = self.parse_duration_ms("within").unwrap_or(GOAL_WITHIN_MS);
+        let kind = StepKind::Goal { conditions, within_ms, during_ms: self.parse_duration_ms("during").unwrap_or(0) };
+        let mut step = Step { shell_only: self.table.flag("shell_only"), ..Step::new("the goal is reached", kind) };
+        let mut marks = TextSpans::default();
+        (step.queries, marks.queries) = self.parse_queries("goal");
+        (step.forbidden, marks.conditions) = self.parse_conditions("forbid");
+        SpannedStep { spans, marks, ..SpannedStep::implied_by_text(step, task_span) }
+    }
+
+    /// Reads `done` into the step, and checks that the learner can do it.
+    pub(super) fn parse_target_state(&mut self, step: &mut Step, marks: &mut TextSpans, span: &Span) {
+        (step.done, marks.conditions) = self.parse_conditions("done");
+        (step.queries, marks.queries) = self.parse_queries("done");
+        let is_sequence = matches!(&step.kind, StepKind::Do(_));
+        match self.table.key_span("done") {
+            Some(key) if !step.by_learner => self.reader.error(key, "`done` belongs to a step with you = true"),
+            Some(key) if step.refused.is_some() => self.reader.error(key, "either done or refused, not both"),
+            None if step.by_learner && !(is_sequence && step.commands().len() == 1) => {
+                let why =
+                    "the learner gives one command at a time: `you` belongs to a `do` with one, unless it has `done`";
+                self.reader.error(span.clone(), why);
+            }
+            _ => {}
+        }
+    }
+
+    fn parse_conditions(&mut self, field: &str) -> (Vec<Condition>, Vec<Span>) {
+        let texts = self.expanded_texts(field);
+        let (conditions, spans): (Vec<Condition>, _) = self.parse_texts(texts);
+        for (condition, span) in conditions.iter().zip(&spans).filter(|_| field != "forbid") {
+            if let name @ ("sql_value" | "sql_rows") = condition.quantity_name() {
+                let query = r#"{ sql = "SELECT …", on = "p", value = … }"#;
+                let why =
+                    format!("`{name}` is the last answer of any query on any node; give the goal its own: {query}");
+                self.reader.warning(span.clone(), why);
+            }
+        }
+        (conditions, spans)
+    }
+
+    /// The queries among the items of a field, and the positions of their nodes.
+    fn parse_queries(&mut self, field: &str) -> (Vec<GoalQuery>, Vec<Span>) {
+        let tables = self.table.inline_tables(field);
+        if let Some(more) = tables.get(QUERIES_MAX) {
+            self.reader.error(more.heading.clone(), format!("a step has at most {QUERIES_MAX} queries"));
+        }
+        tables.iter().take(QUERIES_MAX).filter_map(|query| self.parse_goal_query(query)).unzip()
+    }
+
+    /// Missing fields were already reported by `check_shape`.
+    fn parse_goal_query(&mut self, query: &TomlTable<'_>) -> Option<(GoalQuery, Span)> {
+        let name = query.text("name").and_then(|name| self.expand_vars(name)).map(|name| name.text);
+        let sql = self.expand_vars(query.text("sql")?)?;
+        if sql.text.trim().is_empty() {
+            self.reader.error(sql.span, "there is no SQL here");
+            return None;
+        }
+        let value =
+            SpannedText { text: table::scalar_as_sql_text(query.value("value")?)?, span: query.value_span("value")? };
+        let value = self.expand_vars(value)?.text;
+        let on = self.expand_vars(query.text("on")?)?;
+        let (node, span) = self.reader.parse(on)?;
+        Some((GoalQuery { name, node, sql: sql.text.trim().to_owned(), value }, span))
+    }
+}
