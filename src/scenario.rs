@@ -18,6 +18,7 @@ mod edition;
 pub mod fields;
 mod file;
 mod flow;
+pub mod recipes;
 pub mod regular_file;
 mod schema;
 mod settings;

@@ -40,6 +40,7 @@ mod replication;
 mod rows;
 mod rule_text;
 pub mod shell;
+mod shop;
 mod slots;
 pub mod start_menu;
 mod startup;

@@ -15,6 +15,6 @@ orders() {
 round=0
 while :; do
     round=$((round + 1))
-    orders 2>/dev/null | "$PSQL" -Xqw "$1"
+    orders 2>/dev/null | "$PSQL" -Xw "$1"
     sleep 0.1
 done

@@ -12,6 +12,7 @@ use crate::model::basics::aliases::{resolve_alias, spelling_for_recordings};
 
 pub mod action;
 pub mod admit;
+mod by_hand;
 pub(crate) mod checks;
 mod compare;
 mod equivalence;

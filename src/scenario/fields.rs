@@ -134,6 +134,29 @@ pub static LESSON: TableSchema = TableSchema {
         optional_field("writer", FieldKind::Table(&WRITER), "the writer's initial settings"),
         optional_field("vars", FieldKind::Scalars, "what ${name} stands for in the texts of the steps"),
         optional_field("step", FieldKind::Tables(&STEP), "the steps, in order"),
+        optional_field("own_server", FieldKind::Texts, "the recipes of the cheat sheet that the lesson ends with"),
+        OWN_RECIPES,
+    ],
+};
+
+/// The file of the shipped recipes.
+pub static RECIPES: TableSchema = TableSchema { what: "a list of recipes", fields: &[OWN_RECIPES] };
+
+const OWN_RECIPES: Field = optional_field(
+    "recipe",
+    FieldKind::Tables(&RECIPE),
+    "how to do it without replab: shown at the end, and never run",
+);
+
+static RECIPE: TableSchema = TableSchema {
+    what: "a recipe",
+    fields: &[
+        optional_field("name", FieldKind::Text, "what `own_server` calls a shipped recipe"),
+        required_field("title", FieldKind::Text, "what it achieves"),
+        optional_field("text", FieldKind::Text, "what to know first, in markdown"),
+        required_field("commands", FieldKind::Text, "what to type"),
+        optional_field("query", FieldKind::Text, "the query that shows the effect"),
+        optional_field("manual", FieldKind::Text, "the address of a page of the manual"),
     ],
 };
 

@@ -9,7 +9,7 @@ use crate::model::nodes::topology::Topology;
 use crate::scenario::edition::{self, Edition};
 use crate::scenario::table::{TomlTable, scalar_as_setting_text, span_without_quotes};
 use crate::scenario::tree::FileReader;
-use crate::scenario::{Diagnostics, Scenario, cluster, fields, flow, settings, vars};
+use crate::scenario::{Diagnostics, Scenario, cluster, fields, flow, recipes, settings, vars};
 
 /// Reads a lesson with the steps of this edition; None if there is an error. The diagnostics cover the steps of all editions:
 /// of every PostgreSQL version and of every built-in solution.
@@ -43,13 +43,14 @@ fn read_lesson(reader: &mut FileReader<'_>, name: &str, file: &TomlTable<'_>, re
     let (majors, solutions) =
         (edition::majors_where_steps_differ(reader, &steps), edition::solution_count(reader, &steps));
     let [title, summary, level] = ["title", "summary", "level"].map(|f| file.text(f).map_or(String::new(), |t| t.text));
+    let closing_steps = recipes::read_closing_steps(reader, file);
     let mut scripts = BTreeMap::new();
     for (edition, mut steps) in
         edition::read_steps_per_edition(reader, file, &vars, requested.all_editions_self_first(&majors, solutions))
     {
         flow::check(reader, &topology, &mut steps);
         if edition.solution == requested.solution {
-            let steps = steps.into_iter().map(|placed| placed.step).collect();
+            let steps = steps.into_iter().map(|placed| placed.step).chain(closing_steps.iter().cloned()).collect();
             scripts.insert(edition.major, Script::new(name, &title, &summary, steps));
         }
     }

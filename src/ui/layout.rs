@@ -3,7 +3,7 @@
 use ratatui::layout::Rect;
 
 use crate::model::Model;
-use crate::model::lessons::script::Script;
+use crate::model::lessons::script::{Script, Step};
 use crate::ui::pane::Pane;
 use crate::ui::view::{Panel, View};
 use crate::ui::widgets::{skip_top_rows, top_rows};
@@ -74,6 +74,9 @@ pub(super) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayo
         }
         _ if view.zoom || view.large => all.place_panel(view.focus, body),
         _ if view.shown_shell().is_some() => all.lay_out_with_shell(body),
+        _ if lesson && matches!(view.focus, Panel::Cluster | Panel::Lesson) && shows_recipe(model) => {
+            all.lay_out_recipe(body);
+        }
         (110.., 30..) => all.lay_out_wide(body),
         (78.., 20..) if lesson => all.lay_out_medium_with_lesson(body),
         (78.., 20..) => all.lay_out_medium(body),
@@ -91,6 +94,10 @@ pub(super) fn layout_at_last_size(model: Model, view: &View) -> ScreenLayout {
 /// The first line of the next page of the lesson's text; None where it ends on this one.
 pub(super) fn next_lesson_page_start(model: Model, view: &View) -> Option<usize> {
     lesson::next_page_start(layout_at_last_size(model, view).pane(Panel::Lesson)?.area, model, view)
+}
+
+fn shows_recipe(model: Model) -> bool {
+    model.shared.script.as_ref().and_then(Script::displayed_text_step).is_some_and(Step::is_recipe)
 }
 
 fn highlighted_panels(model: Model) -> Vec<Panel> {
@@ -231,6 +238,9 @@ impl PaneAllocator<'_> {
         let least = lines.max(body.height.saturating_sub(PAGE));
         // Lines that the text leaves empty are the drawing's. A text that lacks some gets them: boxes may share borders.
         let tight = if self.has_groups() { least } else { (nodes * 2 + 1).clamp(5, least) };
+        // The instructions for the learner's turn come before boxes: a list of the nodes will do.
+        let is_turn = self.model.shared.script.as_ref().and_then(Script::expected_command).is_some();
+        let tight = if is_turn && !self.has_groups() { (nodes + 2).clamp(5, tight) } else { tight };
         let (upper, rest) = split_rows(body, self.height_above_lesson(body, least).max(tight));
         let right = self.place_cluster_at_left(upper);
         let deck = [P::Replication, P::Commits, P::Words, P::Writes, P::Latency, P::Throughput, P::Slots, P::Journal];
@@ -280,6 +290,18 @@ impl PaneAllocator<'_> {
         }
         self.place_panel(P::Lesson, top_rows(rest, text + 1));
         self.place_panel(P::Shell, skip_top_rows(rest, text));
+    }
+
+    /// A recipe is seen whole. The cluster gets the lines that it leaves, if they are enough.
+    fn lay_out_recipe(&mut self, body: Rect) {
+        let free = self.height_above_lesson(body, 0);
+        if free < (self.model.nodes.len() as u16 * 2 + 1).max(6) {
+            return self.place_panel(Panel::Lesson, body);
+        }
+        let (upper, rest) = split_rows(body, free);
+        let right = self.place_cluster_at_left(upper);
+        self.place_tabbed_panels(&[Panel::Replication, Panel::Writes, Panel::Slots, Panel::Journal], right);
+        self.place_panel(Panel::Lesson, rest);
     }
 
     fn lay_out_for_projector(&mut self, body: Rect) {

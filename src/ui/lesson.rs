@@ -9,9 +9,10 @@ use ratatui::text::{Line, Span};
 use crate::model::Model;
 use crate::model::lessons::condition::Condition;
 use crate::model::lessons::script::{Script, Step};
+use crate::model::work::exam::Grade;
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
-use crate::ui::{markdown, metrics, prose, widgets};
+use crate::ui::{markdown, metrics, prose, shop, widgets};
 
 mod next;
 pub(super) mod sql_answers;
@@ -123,7 +124,10 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
         widgets::line(buf, more, Line::styled(text, theme.key));
     }
     let below = Rect { y: text.bottom(), height: page.foot.len() as u16 + 1, ..text };
-    let line = "─".repeat(usize::from(text.width));
+    let has_prompts =
+        script.displayed_text_step().is_some_and(Step::is_recipe) && text::current_narration(script).contains("=# ");
+    let legend = if has_prompts { "── HOST$ is a shell of the user postgres, HOST=# is psql " } else { "" };
+    let line = format!("{legend:─<width$}", width = usize::from(text.width));
     let inside = below.intersection(area.inner(Margin::new(1, 1)));
     widgets::lines(buf, inside, std::iter::once(Line::styled(line, theme.border)).chain(page.foot));
 }
@@ -186,6 +190,9 @@ fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], vi
     let theme = &view.theme;
     let (width, height) = (usize::from(area.width), area.height);
     let mut lines = metric_lines(script, model, width, view);
+    if matches!(model.shared.exam, Some((_, Grade::Running, _))) {
+        lines.extend(shop::activity_lines(model, width, theme));
+    }
     lines.extend(quiz_choice_lines(script, width, theme));
     let vote = view.audience.as_ref().and_then(|audience| audience.describe_votes(script, false));
     lines.extend(vote.iter().flat_map(|vote| prose::wrap(vote, theme.info, width)));

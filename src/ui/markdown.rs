@@ -107,8 +107,11 @@ impl MarkdownRenderer {
 
     fn push_code_block(&mut self, text: &str) {
         for line in text.trim_end_matches('\n').split('\n') {
-            let clipped = prose::clip(line, self.width.saturating_sub(4));
-            self.lines.push(line![Span::raw("  "), span!(self.theme.code; " {clipped} ")]);
+            // A clipped command would be a wrong one.
+            let width = self.width.saturating_sub(4);
+            let parts =
+                if prose::width(line) <= width { vec![line.to_owned()] } else { prose::wrap_plain(line, width) };
+            self.lines.extend(parts.iter().map(|part| line![Span::raw("  "), span!(self.theme.code; " {part} ")]));
         }
     }
 

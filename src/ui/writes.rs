@@ -15,7 +15,7 @@ use crate::model::work::verdict::{Verdict, Verification};
 use crate::ui::theme::Theme;
 use crate::ui::view::View;
 use crate::ui::widgets::{self, draw_text_at};
-use crate::ui::{metrics, prose};
+use crate::ui::{metrics, prose, shop};
 
 /// When the writer has reported nothing for so many milliseconds, its rate is shown as 0.
 const QUIET_MS: u64 = 2_000;
@@ -38,7 +38,13 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let theme = &view.theme;
     let inner = widgets::inset_horizontally(inner, 1);
     let width = usize::from(inner.width);
-    let mut top = prose::wrap_spans(&describe_plan(model, width, theme), width, 0);
+    let mut top = shop::activity_lines(model, width, theme);
+    // The numbers of a writer that never wrote would be taken for the shop's.
+    if !top.is_empty() && model.ledger.counts().tried == 0 {
+        widgets::lines(buf, inner, top);
+        return;
+    }
+    top.extend(prose::wrap_spans(&describe_plan(model, width, theme), width, 0));
     if let Some(why) = blocked_reason(model) {
         top.push(prose::clipped_line(&format!("▲ {why}"), theme.warn, width));
     }
@@ -71,6 +77,9 @@ fn blocked_reason(model: Model) -> Option<String> {
 }
 
 pub(super) fn title(model: Model) -> String {
+    if model.shared.shop.is_some() && model.ledger.counts().tried == 0 {
+        return "Writes · the shop".to_owned();
+    }
     let writer = &model.writer;
     let here =
         writer.guests.map_or(0, |guests| guests.clients) + if writer.away.is_some() { 0 } else { writer.plan.clients };

@@ -21,7 +21,7 @@ fn shipped_recordings_are_listed_and_printed_without_a_runtime() {
     let env = TestEnv::prepared(Backend::Process);
     let listed = output_text(&replab(&env, &["list"]));
     assert!(
-        listed.contains("07  Asynchronous failover loses acknowledged writes, 8 min  [recorded: replab replay 07]"),
+        listed.contains("07  A failover with a rule, and without, 8 min  [recorded: replab replay 07]"),
         "{listed}"
     );
     let shown = replab(&env, &["replay", "07", "--headless"]);

@@ -1,11 +1,11 @@
-//! `docs/course` is generated from the lessons. `REPLAB_BLESS=1 cargo test --test model handbook` regenerates it.
+//! `docs/course` and the cheat sheet are generated from the lessons. `REPLAB_BLESS=1 cargo test --test model handbook` regenerates them.
 
 use std::fs;
 use std::path::Path;
 
 use replab::scenario::{SHIPPED, parse};
 
-use pages::{contents, page};
+use pages::{cheat_sheet, contents, page};
 
 mod pages;
 
@@ -16,6 +16,7 @@ fn handbook_is_up_to_date() {
     let lessons: Vec<_> = SHIPPED.iter().map(|(name, text)| parse(name, text).unwrap()).collect();
     let mut pages = vec![("README.md".to_owned(), contents(&lessons))];
     pages.extend(lessons.iter().map(|lesson| (format!("{}.md", lesson.script.name), page(lesson))));
+    pages.push(("../cheat-sheet.md".to_owned(), cheat_sheet(&lessons)));
     let mut there: Vec<String> = Vec::new();
     for entry in fs::read_dir(&dir).unwrap() {
         there.push(entry.unwrap().file_name().into_string().unwrap());

@@ -6,6 +6,7 @@ mod support;
 mod architecture;
 mod class;
 mod commands;
+mod course;
 mod diagnostics;
 mod exam;
 mod format_1;

@@ -65,8 +65,10 @@ fn export(names: impl Iterator<Item = &'static str> + Send) {
             let next = left.lock().unwrap().next();
             let Some(name) = next else { return };
             let (end, page) = exported(&fs::read(dir.join(format!("{name}.replab"))).unwrap());
+            // A recipe names a page of the manual, as text.
+            let unlinked = page.replace("<p>https://www.postgresql.org/docs/", "");
             for outside in ["http", "src=", "url(", "@import", "<link"] {
-                assert!(!page.contains(outside), "{name} has {outside}");
+                assert!(!unlinked.contains(outside), "{name} has {outside}");
             }
             let words = read(&page);
             for line in texts(end.shared.script.as_ref().unwrap()).iter().flat_map(|text| text.lines()) {

@@ -12,7 +12,7 @@ use replab::ui::windows::verdict::VerdictWindow;
 pub const SIZES: [(u16, u16); 5] = [(60, 20), (80, 24), (120, 35), (160, 45), (250, 70)];
 
 /// The frozen picture with this lesson, at one of its texts.
-fn reads(script: &Script, at: usize) -> Lab {
+pub fn reads(script: &Script, at: usize) -> Lab {
     let mut model = crate::support::models::frozen();
     // A task is read until its goal is reached.
     let goal = |from: usize| from + script.steps[from..].iter().position(|step| step.kind_name() == "goal").unwrap();
@@ -31,7 +31,7 @@ fn reads(script: &Script, at: usize) -> Lab {
 }
 
 /// The words of a picture, without its frames.
-fn words(drawn: &str) -> String {
+pub fn words(drawn: &str) -> String {
     let bare: String = drawn.chars().map(|c| if "│║┃╭╮╰╯═─".contains(c) { ' ' } else { c }).collect();
     bare.split_whitespace().collect::<Vec<_>>().join(" ")
 }

@@ -34,6 +34,7 @@ mod mismatches;
 mod pg;
 mod process_runtime;
 mod reads;
+mod recipes;
 mod relay;
 mod rule;
 mod runner;

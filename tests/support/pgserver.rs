@@ -76,7 +76,8 @@ fn user() -> Option<(u32, u32)> {
     Some((fields[2].parse().unwrap(), fields[3].parse().unwrap()))
 }
 
-fn command(program: &Path) -> Command {
+/// A program that runs as the unprivileged user, in an empty environment.
+pub fn command(program: &Path) -> Command {
     let mut command = Command::new(program);
     command.env_clear().env("PATH", "/usr/bin:/bin").env("LC_ALL", "C").current_dir("/");
     command.envs(PROGRAMS.iter().flat_map(Programs::environment));

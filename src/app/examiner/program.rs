@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 use tokio::time::timeout;
 
 use crate::app::cmd::run;
@@ -30,6 +30,8 @@ pub(super) struct ExaminedProgram {
     _guard: Child,
     group: Pid,
     output: watch::Receiver<Vec<u8>>,
+    /// Its output as it comes. What nobody reads is dropped.
+    pub(super) chunks: broadcast::Receiver<Vec<u8>>,
 }
 
 impl ExaminedProgram {
@@ -43,17 +45,19 @@ impl ExaminedProgram {
         guard.args(["-c", GUARD, &group.as_raw_pid().to_string()]).process_group(0).kill_on_drop(true);
         let guard = guard.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
         let (last, output) = watch::channel(Vec::new());
+        let (each, chunks) = broadcast::channel(64);
         let mut reader = pipe::Receiver::from_owned_fd(reader.into())?;
         tokio::spawn(async move {
             let mut chunk = vec![0; 8 << 10];
             while let Ok(count @ 1..) = reader.read(&mut chunk).await {
+                drop(each.send(chunk[..count].to_vec()));
                 last.send_modify(|last| {
                     last.extend(&chunk[..count]);
                     last.drain(..last.len().saturating_sub(OUTPUT_TAIL.0));
                 });
             }
         });
-        Ok(Self { child, _guard: guard, group, output })
+        Ok(Self { child, _guard: guard, group, output, chunks })
     }
 
     /// Describes how the program exited, with its last output; None while it runs.

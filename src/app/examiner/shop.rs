@@ -1,7 +1,11 @@
 //! The lesson command `exam`: runs the built-in shop through one trial, then restores the cluster.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
+
+use tokio::sync::broadcast;
+use tokio::time::{Instant, sleep};
 
 use super::addresses::ExamAddresses;
 use super::cluster::LabHandle;
@@ -12,10 +16,13 @@ use crate::app::setup;
 use crate::cli::ExamLimits;
 use crate::exam::TrialReport;
 use crate::model::commands::{HandoverCommand, PRIMARY_HOST};
+use crate::model::lab::messages::Msg;
 use crate::model::work::exam::{Grade, Trial};
+use crate::model::work::shop::ShopActivity;
 use crate::relay::tap::PRIMARY;
 
 const SCRIPT: &str = include_str!("../../../assets/exam/shop.sh");
+const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 /// Short, because a learner waits.
 const LIMITS: ExamLimits = ExamLimits {
     recover: Duration::from_secs(8),
@@ -47,7 +54,11 @@ async fn run_trial(cluster: &LabHandle, trial: Trial, conninfo: &[(String, Strin
     }
     let words = ["sh", "-c", SCRIPT, "shop", &conninfo_with_exam_addresses(conninfo, &addresses)].map(str::to_owned);
     let mut examiner = Examiner::start(cluster, addresses, &words, LIMITS)?;
-    let report = examiner.run_trial(trial, Duration::ZERO).await?;
+    let output = examiner.program.chunks.resubscribe();
+    let report = tokio::select! {
+        report = examiner.run_trial(trial, Duration::ZERO) => report?,
+        never = report_activity(cluster, output) => match never {},
+    };
     examiner.repair_cluster().await?;
     drop(examiner);
     if let Some(first) = first.filter(|first| cluster.lab().first_group().primary.as_ref() != Some(first)) {
@@ -55,6 +66,24 @@ async fn run_trial(cluster: &LabHandle, trial: Trial, conninfo: &[(String, Strin
         cluster.wait_until("all standbys to stream", is_healthy).await?;
     }
     Ok(report)
+}
+
+/// Counts the orders and errors in the shop's output, and reports them regularly.
+async fn report_activity(cluster: &LabHandle, mut output: broadcast::Receiver<Vec<u8>>) -> Infallible {
+    let (mut activity, mut line, mut ordered_at) = (ShopActivity::default(), Vec::new(), Instant::now());
+    loop {
+        sleep(REPORT_INTERVAL).await;
+        for byte in std::iter::from_fn(|| output.try_recv().ok()).flatten() {
+            if byte != b'\n' {
+                line.push(byte);
+            } else if activity.count_line(&String::from_utf8_lossy(&std::mem::take(&mut line))) {
+                ordered_at = Instant::now();
+            }
+        }
+        activity.idle_ms = ordered_at.elapsed().as_millis() as u64;
+        // The lab may be closing.
+        drop(cluster.inbox.send(Msg::Shop(activity.clone())).await);
+    }
 }
 
 fn conninfo_with_exam_addresses(conninfo: &[(String, String)], addresses: &ExamAddresses) -> String {

@@ -94,6 +94,7 @@ impl CommandHandler for ExamCommand {
 
     fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
         model.shared.exam = Some((self.0, Grade::Running, "the shop starts".to_owned()));
+        model.shared.shop = None;
         Ok(Started::Immediate(self.to_string(), vec![Effect::Exam(self.0, self.1.clone())]))
     }
 }

@@ -61,7 +61,7 @@ impl ModelMut<'_> {
         self.late_standbys.clear();
         self.timelines.clear();
         self.rejoins.clear();
-        (self.shared.copies, self.shared.exam) = (None, None);
+        (self.shared.copies, self.shared.exam, self.shared.shop) = (None, None, None);
         self.shared.comparisons.clear();
         (self.writer.away, self.writer.guests) = (None, None);
         self.shared.subscription_status.clear();

@@ -22,6 +22,7 @@ use crate::model::work::exam::{Grade, Trial};
 use crate::model::work::ledger::{Ack, IdRange, WriteIds};
 use crate::model::work::node_rows::ClusterReading;
 use crate::model::work::readers::{ReadPulse, ReadTargets};
+use crate::model::work::shop::ShopActivity;
 use crate::model::{ExactStep, Lsn, NodeName, OpId};
 
 /// What the first message says about the lab.
@@ -326,6 +327,8 @@ pub enum Msg {
     Graded(Trial, Grade, String),
     /// The answer to a goal's query: its one value, or why it has none.
     Queried(QueryRun, Result<String, String>),
+    /// What the shop has done so far in its trial.
+    Shop(ShopActivity),
     /// An operation ended.
     Done(OpId, OpOutcome),
     /// A message from the clients of the group with this number; without this wrapper it is from the first group's.

@@ -28,6 +28,7 @@ pub fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
         | Msg::Play(_)
         | Msg::Queried(..)
         | Msg::Graded(..)
+        | Msg::Shop(_)
         | Msg::Phase(None, _)
         | Msg::Observed(Observation::Relays(_))
         | Msg::Tried(_)

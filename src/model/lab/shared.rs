@@ -17,6 +17,7 @@ use crate::model::primaries::shared_rows::{ConflictPolicy, DiffResult};
 use crate::model::primaries::subscriptions::SubscriptionStatus;
 use crate::model::work::comparison::ComparisonTable;
 use crate::model::work::exam::{Grade, Trial};
+use crate::model::work::shop::ShopActivity;
 use crate::model::{ExactStep, LabStage, NodeName, Op, OpId, Stamp};
 
 /// The state that all groups share.
@@ -77,6 +78,9 @@ pub struct Shared {
     pub comparisons: Vec<ComparisonTable>,
     /// The last trial of an exam, its grade, and why.
     pub exam: Option<(Trial, Grade, String)>,
+    /// What the shop did in the last trial of the command `exam`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shop: Option<ShopActivity>,
     /// The traffic of the links.
     pub traffic: Vec<Traffic>,
     /// Whether programs other than the lab's own have connected to its servers.

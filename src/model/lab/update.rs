@@ -41,6 +41,7 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
         | Msg::SessionEnded(..)
         | Msg::OtherSlots(..)
         | Msg::Graded(..)
+        | Msg::Shop(_)
         | Msg::Done(..)
         | Msg::Of(..)
         | Msg::Tick
@@ -137,6 +138,11 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
                 format!("exam {trial} {}: {why}", grade.word()),
                 Vec::new(),
             );
+            Vec::new()
+        }
+        Msg::Shop(activity) => {
+            // A reset has ended the trial, if there is none.
+            model.shared.shop = model.shared.exam.is_some().then_some(activity);
             Vec::new()
         }
         Msg::Tick => observations::run_periodic_checks(model),

@@ -24,7 +24,7 @@ pub use highlight::{HighlightTarget, SCREEN_PARTS, ScreenPart};
 pub use query::{ExpectedResult, LessonQuery, summarize_result};
 pub use question::{HiddenEntries, QuizQuestion, without_predictions};
 pub use statements::LessonStatement;
-pub use step::{Step, StepKind, StepResult};
+pub use step::{RECIPE_HEADING, Step, StepKind, StepResult};
 
 /// The state of the current step.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -53,7 +53,12 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
                 }
                 None => format!(" {how}. Space: the lab does it"),
             };
-            return badged_lines(widgets::badge("Your turn", theme.badge_good), &text, width, theme);
+            let mut lines = badged_lines(widgets::badge("Your turn", theme.badge_good), &text, width, theme);
+            // The instructions for SQL have the statement already.
+            if let Some(typed) = wanted.by_hand(model).filter(|_| wanted.sql().is_none()) {
+                lines.extend(badged_lines(Span::styled(" By hand ", theme.strong), &typed, width, theme));
+            }
+            return lines;
         }
     }
     let tool = script.displayed_text_step().and_then(|step| binding_by_label(step.tool.as_ref()?));

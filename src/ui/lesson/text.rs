@@ -4,13 +4,18 @@ use std::borrow::Cow;
 
 use crate::model::Model;
 use crate::model::lessons::script::{QuizQuestion, Script, StepKind, without_predictions};
+use crate::model::replication::sync_rule::UNKNOWN_STANDBY;
 
-/// A sentence of the lab. While the lesson asks a question, it doesn't say what will happen next.
+/// A sentence of the lab. While the lesson asks a question, it doesn't say what will happen next. While the cause of an
+/// incident is to be found, and no hint was taken, it doesn't name that cause.
 pub(in crate::ui) fn without_answer<'a>(model: Model, text: &'a str) -> Cow<'a, str> {
-    if model.shared.script.as_ref().is_some_and(Script::is_awaiting_answer) {
-        without_predictions(text).into()
-    } else {
-        text.into()
+    match &model.shared.script {
+        Some(script) if script.is_awaiting_answer() => without_predictions(text).into(),
+        Some(script) if script.first_visible_journal_entry() > 0 && script.hints == 0 => {
+            let sentences = text.split_inclusive(". ").filter(|sentence| !sentence.starts_with(UNKNOWN_STANDBY));
+            sentences.collect::<String>().trim_end().to_owned().into()
+        }
+        _ => text.into(),
     }
 }
 

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use replab::model::basics::text::capitalize;
 use replab::model::lessons::script::{LessonQuery, QuizQuestion, Script, Step, StepKind};
 use replab::scenario::Scenario;
+use replab::scenario::recipes::SHIPPED_RECIPES;
 
 /// The list of all pages.
 pub fn contents(lessons: &[Scenario]) -> String {
@@ -19,6 +20,28 @@ pub fn contents(lessons: &[Scenario]) -> String {
             let minutes = lesson.minutes.map_or(String::new(), |n| n.to_string());
             let _ = writeln!(text, "| {} | [{title}]({name}.md): {summary} | {minutes} |", &name[..2]);
         }
+    }
+    text
+}
+
+/// All recipes, each with the lessons that end with it.
+pub fn cheat_sheet(lessons: &[Scenario]) -> String {
+    let mut text = "# Cheat sheet\n\nThe commands of [the course](course/README.md), for PostgreSQL 15 and later without replab. A test runs each recipe on plain servers.\n\n\
+                    `p$` is a shell of the user `postgres` on the host p, with `PGDATA` set and PostgreSQL's programs on the `PATH`. `p=#` is `psql` there, as a superuser. \
+                    An indented line continues a command. p is the primary, and s1 and s2 are its standbys; a publishes, and b subscribes. Choose your own password for `secret`. \
+                    Where a service manager runs PostgreSQL, start and stop the server with it instead of `pg_ctl`. Debian and Ubuntu keep `pg_hba.conf` outside `PGDATA`: see `SHOW hba_file`.\n\n"
+        .to_owned();
+    for title in SHIPPED_RECIPES.iter().map(|recipe| &recipe.title) {
+        let _ = writeln!(text, "- [{title}](#{})", title.to_lowercase().replace(' ', "-"));
+    }
+    for recipe in SHIPPED_RECIPES.iter() {
+        let markdown = recipe.markdown();
+        let shows = |step: &Step| matches!(&step.kind, StepKind::Say(text) if text.ends_with(&markdown));
+        let users = lessons.iter().map(|lesson| &lesson.script).filter(|script| script.steps.iter().any(shows));
+        let links: Vec<String> = users.map(|s| format!("[{}](course/{}.md)", &s.name[..2], s.name)).collect();
+        assert!(!links.is_empty(), "no lesson ends with {}", recipe.name);
+        let _ =
+            writeln!(text, "\n## {}\n\n{markdown}\n\nRecipe `{}`, in {}.", recipe.title, recipe.name, links.join(", "));
     }
     text
 }

@@ -6,6 +6,9 @@ use crate::model::commands::Command;
 use crate::model::lessons::condition::{Condition, Metric};
 use crate::model::lessons::script::{ExpectedResult, GoalQuery, HighlightTarget, LessonQuery, QuizQuestion};
 
+/// The heading and the name of the texts that say how to do it without replab.
+pub const RECIPE_HEADING: &str = "On your own server";
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum StepKind {
     /// Narration (markdown).
@@ -193,6 +196,11 @@ impl Step {
             text.lines().map(|line| line.trim().trim_start_matches(['#', '>', '-', ' '])).find(|l| !l.is_empty());
         let bare: String = line.unwrap_or_default().chars().filter(|c| !"*`".contains(*c)).collect();
         bare.split_whitespace().collect::<Vec<_>>().join(" ")
+    }
+
+    /// Whether it is one of the recipes that a lesson ends with.
+    pub fn is_recipe(&self) -> bool {
+        self.name.starts_with(RECIPE_HEADING)
     }
 
     /// Whether it is there to be read.

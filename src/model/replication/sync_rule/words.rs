@@ -91,7 +91,7 @@ pub fn explain(rule: &SyncRule, context: &RuleContext) -> String {
     }
     let unknown_names: Vec<&str> = all.iter().filter(|c| c.state.is_none()).map(|c| c.name.as_str()).collect();
     if !unknown_names.is_empty() {
-        text.push_str(&format!(" No standby is called {}.", unknown_names.join(" or ")));
+        text.push_str(&format!(" {UNKNOWN_STANDBY} {}.", unknown_names.join(" or ")));
     }
     for (name, up) in apart.iter().filter_map(|c| Some((&c.name, c.follows.as_ref()?))) {
         text += &format!(" {name} follows {up}, not {server}. {server} does not see {name}, so {name} does not count.");
@@ -99,6 +99,8 @@ pub fn explain(rule: &SyncRule, context: &RuleContext) -> String {
     text
 }
 
+/// How the sentence begins that says which names of the rule belong to no standby.
+pub const UNKNOWN_STANDBY: &str = "No standby is called";
 const NO_SYNC_STANDBY: &str = "No standby that counts is connected: commits wait.";
 
 fn connected_candidates(all: &[SyncCandidate]) -> Vec<(&str, CandidateState)> {

@@ -1,0 +1,231 @@
+//! What a DBA would type for a command on servers of their own, without the lab's bookkeeping. It is only shown, never run.
+//!
+//! Each text says where, and has what to type between backticks. Where PostgreSQL has no command, it says what people do instead.
+
+use crate::model::commands::{
+    Command, CompareCommand, ExamCommand, HandoverCommand, LabCommand, LinkCommand, MemberCommand, NodeCommand,
+    PowerAction, RejoinMethod, RuleCommand, SharedRowsCommand, SubscriptionCommand, WorkloadCommand,
+};
+use crate::model::network::links::{LinkFaultKind, LinkSelector};
+use crate::model::work::comparison::ComparisonSubject;
+use crate::model::work::exam::Trial;
+use crate::model::work::readers::ReadRoute;
+use crate::model::{Model, NodeName};
+
+impl Command {
+    /// How to do it without replab, such as "on s1: `SELECT pg_promote();`". None if only a lab can do it.
+    pub fn by_hand(&self, model: Model) -> Option<String> {
+        let (group, command) = self.split_group();
+        let primary = group.map_or(model.primary.as_ref(), |group| model.shared.primaries.get(group));
+        let primary = primary.map_or("the primary", NodeName::as_str);
+        match command {
+            Self::Rule(command) => Some(rule(command, primary)),
+            Self::Workload(command) => Some(workload(command)),
+            Self::Node(command) => node(command),
+            Self::Handover(command) => Some(handover(command, primary)),
+            Self::Member(command) => member(command, model, primary),
+            Self::Link(command) => link(command, model),
+            Self::SharedRows(command) => shared_rows(command),
+            Self::Subscriptions(command) => subscriptions(command),
+            Self::Compare(CompareCommand(subject)) => Some(comparison(*subject).to_owned()),
+            Self::Exam(ExamCommand(Trial::Switchover, _)) => Some(format!(
+                "on {primary}: `pg_ctl stop`, on a standby: `SELECT pg_promote();` Watch your application"
+            )),
+            Self::Exam(ExamCommand(trial, _)) => {
+                Some(format!("on a test cluster, watch your application while {}", trial.description()))
+            }
+            Self::Lab(command) => lab(command),
+            _ => None,
+        }
+    }
+}
+
+fn set_and_reload(name: &str, value: &str) -> String {
+    format!("`ALTER SYSTEM SET {name} = '{}'; SELECT pg_reload_conf();`", value.replace('\'', "''"))
+}
+
+fn rule(command: &RuleCommand, primary: &str) -> String {
+    let signal = |function| format!("`SELECT {function}(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep';`");
+    let typed = match command {
+        RuleCommand::Sync(rule) => set_and_reload("synchronous_standby_names", &rule.to_setting_value()),
+        RuleCommand::Cancel => signal("pg_cancel_backend"),
+        RuleCommand::Terminate => signal("pg_terminate_backend"),
+    };
+    format!("on {primary}: {typed}")
+}
+
+fn workload(command: &WorkloadCommand) -> String {
+    let text = match command {
+        WorkloadCommand::Commit(level) => return format!("in each session: `SET synchronous_commit = {level};`"),
+        WorkloadCommand::Clients(_)
+        | WorkloadCommand::Rate(_)
+        | WorkloadCommand::Write(_)
+        | WorkloadCommand::Mix(_) => "with pgbench: `pgbench -i; pgbench -c 4 -T 60`",
+        WorkloadCommand::Pause | WorkloadCommand::Readers(None) => "in your application: stop its clients",
+        WorkloadCommand::Resume => "in your application: start its clients",
+        WorkloadCommand::Target(_) => "in the connection string: change `host`",
+        WorkloadCommand::Readers(Some(plan)) => match plan.route {
+            ReadRoute::Token => {
+                "in your application: note `pg_current_wal_lsn()` after a write, and read where `pg_last_wal_replay_lsn()` has reached it"
+            }
+            ReadRoute::Sticky => "in your application: give each user one fixed `host`",
+            ReadRoute::Standbys => "in the connection string: `target_session_attrs=standby`",
+            ReadRoute::Primary => "in the connection string: `target_session_attrs=primary`",
+            ReadRoute::Nearest | ReadRoute::Freshest | ReadRoute::Node(_) => {
+                "in your application: choose the `host` for reads"
+            }
+        },
+    };
+    text.to_owned()
+}
+
+fn power(action: PowerAction, node: &NodeName) -> String {
+    let signal = |name| format!("`PID=$(head -1 $PGDATA/postmaster.pid); kill -{name} $PID $(pgrep -P $PID)`");
+    let typed = match action {
+        PowerAction::Kill => "`pg_ctl stop -m immediate` acts like a crash".to_owned(),
+        PowerAction::Stop => "`pg_ctl stop -m fast`".to_owned(),
+        PowerAction::Start => "`pg_ctl start`".to_owned(),
+        PowerAction::Restart => "`pg_ctl restart`".to_owned(),
+        PowerAction::Freeze => signal("STOP"),
+        PowerAction::Thaw => signal("CONT"),
+    };
+    format!("on {node}: {typed}")
+}
+
+fn node(command: &NodeCommand) -> Option<String> {
+    Some(match command {
+        NodeCommand::PowerAction(action, node) => power(*action, node),
+        NodeCommand::PauseReplay(node) => format!("on {node}: `SELECT pg_wal_replay_pause();`"),
+        NodeCommand::ResumeReplay(node) => format!("on {node}: `SELECT pg_wal_replay_resume();`"),
+        NodeCommand::Set { name, value, node } => {
+            format!("on {}: {}", node.as_ref().map_or("each server", NodeName::as_str), set_and_reload(name, value))
+        }
+        NodeCommand::File { node, file, .. } => format!("on {node}: edit `$PGDATA/{}`", file.file_name()),
+        _ => return None,
+    })
+}
+
+fn handover(command: &HandoverCommand, primary: &str) -> String {
+    match command {
+        HandoverCommand::Promote(node) => format!("on {node}: `SELECT pg_promote();`"),
+        HandoverCommand::Switchover(node) => format!(
+            "on {primary}: `pg_ctl stop -m fast`, on {node}: `SELECT pg_promote();` Then point each `primary_conninfo` at {node}"
+        ),
+        HandoverCommand::Failover { .. } => {
+            "on each standby: `SELECT pg_last_wal_receive_lsn();` On the one that is furthest: `SELECT pg_promote();`"
+                .to_owned()
+        }
+        HandoverCommand::AutoFailover(_) => "with a manager such as Patroni: PostgreSQL has no such setting".to_owned(),
+        HandoverCommand::Fence(node) => format!("on {node}: `pg_ctl stop -m immediate`, or switch its machine off"),
+    }
+}
+
+fn member(command: &MemberCommand, model: Model, primary: &str) -> Option<String> {
+    let conninfo = |upstream: &str, node: &NodeName| format!("host={upstream} application_name={node}");
+    let copy = |upstream: &str, node: &NodeName| {
+        format!("`pg_basebackup -d '{}' -D $PGDATA -R; pg_ctl start`", conninfo(upstream, node))
+    };
+    Some(match command {
+        MemberCommand::Follow { standby, upstream } => {
+            format!("on {standby}: {}", set_and_reload("primary_conninfo", &conninfo(upstream.as_str(), standby)))
+        }
+        MemberCommand::FollowAll(upstream) => {
+            format!("on each standby: put `host={upstream}` into `primary_conninfo`, and `SELECT pg_reload_conf();`")
+        }
+        MemberCommand::Rejoin { node, method: Some(RejoinMethod::Rebuild) } => {
+            format!("on {node}, stopped and emptied: {}", copy(primary, node))
+        }
+        MemberCommand::Rejoin { node, .. } => {
+            format!(
+                "on {node}, stopped: `pg_rewind -D $PGDATA -R --source-server '{}'; pg_ctl start`",
+                conninfo(primary, node)
+            )
+        }
+        MemberCommand::Add { name, from } => {
+            format!("on {name}: {}", copy(from.as_ref().map_or(primary, NodeName::as_str), name))
+        }
+        MemberCommand::Remove(node) => {
+            let upstream = model.node(node).and_then(|node| node.upstream.as_ref()).map_or(primary, NodeName::as_str);
+            format!("on {node}: `pg_ctl stop`, on {upstream}: `SELECT pg_drop_replication_slot('{node}');`")
+        }
+        _ => return None,
+    })
+}
+
+/// Packets are dropped where they arrive, and slowed where they leave.
+fn link(command: &LinkCommand, model: Model) -> Option<String> {
+    let first_pair = |links: &LinkSelector| links.directed_pairs(model.node_names()).into_iter().next();
+    let (links, kind, is_healing) = match command {
+        LinkCommand::Inject(kind, links) => (links, *kind, false),
+        LinkCommand::Heal(links) => {
+            let (from, to) = first_pair(links)?;
+            (links, model.shared.links.direction_faults(&from, &to).active_faults_worst_first().next()?, true)
+        }
+        LinkCommand::HealAll => return Some("on each server: undo each fault".to_owned()),
+    };
+    let (from, to) = first_pair(links)?;
+    let filter =
+        |target| format!("on {to}: `iptables {} INPUT -s {from} -j {target}`", if is_healing { "-D" } else { "-I" });
+    let netem = |what: String| format!("on {from}: `tc qdisc add dev eth0 root netem {what}`");
+    let text = match kind {
+        LinkFaultKind::Cut => filter("DROP"),
+        LinkFaultKind::Refuse => filter("REJECT"),
+        LinkFaultKind::Expire(_) => return None,
+        _ if is_healing => format!("on {from}: `tc qdisc del dev eth0 root`"),
+        LinkFaultKind::Slow(delay) => netem(format!("delay {}ms", delay.delay_us as f64 / 1e3)),
+        LinkFaultKind::Throttle(bytes) => netem(format!("rate {bytes}bps")),
+    };
+    Some(text + if matches!(links, LinkSelector::Toward(..)) { "" } else { ", and the reverse" })
+}
+
+fn shared_rows(command: &SharedRowsCommand) -> Option<String> {
+    let table = command.table_name();
+    Some(match command {
+        SharedRowsCommand::Diff { sides: [a, b], .. } => {
+            format!("on {a} and {b}, and compare: `SELECT * FROM {table} ORDER BY 1;`")
+        }
+        SharedRowsCommand::Resolve { sides, keep, .. } => {
+            let other = sides.iter().find(|side| *side != keep)?;
+            format!("on {other}: `UPDATE` each row that differs, to the values of {keep}")
+        }
+        _ => return None,
+    })
+}
+
+fn subscriptions(command: &SubscriptionCommand) -> Option<String> {
+    Some(match command {
+        SubscriptionCommand::Join { sides: [from, to], one_way, forwards } => format!(
+            "on {to}: `CREATE SUBSCRIPTION {from}_to_{to} CONNECTION 'host={from}' PUBLICATION replab WITH (copy_data = false{});`{}",
+            if *forwards { "" } else { ", origin = none" },
+            if *one_way { "" } else { " And the reverse" }
+        ),
+        SubscriptionCommand::Skip { from, to } => {
+            format!("on {to}, with the LSN from its log: `ALTER SUBSCRIPTION {from}_to_{to} SKIP (lsn = '...');`")
+        }
+        SubscriptionCommand::ConflictPolicy(_) => {
+            "with a trigger of your own: PostgreSQL has no such setting".to_owned()
+        }
+        SubscriptionCommand::Ddl(text) => format!("on each primary: `{text}`"),
+        _ => return None,
+    })
+}
+
+fn comparison(subject: ComparisonSubject) -> &'static str {
+    match subject {
+        ComparisonSubject::Reads => "on each server at once: `pgbench --select-only -n -c 2 -T 10`",
+        ComparisonSubject::Statements => "in psql: `\\timing on`, and send the rows in each way",
+        ComparisonSubject::Wal => "before and after the writes: `SELECT pg_current_wal_lsn();`",
+        ComparisonSubject::Rules | ComparisonSubject::Regions => "for each case: `pgbench -c 4 -T 10`",
+    }
+}
+
+fn lab(command: &LabCommand) -> Option<String> {
+    Some(match command {
+        LabCommand::Sql(sql) => format!("on {}: `{}`", sql.node, sql.text),
+        LabCommand::Verify => "on each server: `SELECT` the keys that your clients saw committed".to_owned(),
+        LabCommand::Heartbeat(on) => {
+            format!("in your scheduler: {} a job that updates one row", if *on { "start" } else { "stop" })
+        }
+        _ => return None,
+    })
+}

@@ -1,0 +1,35 @@
+//! What the shop, the application of the command `exam`, has printed during its trial.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::escape_control_chars;
+
+/// The shop's orders and errors so far.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShopActivity {
+    /// The orders that a server has confirmed.
+    pub orders: u64,
+    /// Milliseconds since the last of them, or since the shop started.
+    pub idle_ms: u64,
+    /// The orders and connection attempts that failed.
+    pub errors: u64,
+    /// The message of the last of them.
+    pub last_error: String,
+}
+
+impl ShopActivity {
+    /// Counts a line of psql's output. Returns whether it confirms an order.
+    pub fn count_line(&mut self, line: &str) -> bool {
+        let is_order = line.starts_with("INSERT ");
+        self.orders += u64::from(is_order);
+        // The cause comes last: psql: error: connection to server at ... failed: FATAL:  the database system is starting up
+        if ["ERROR:", "FATAL:", "psql: error:", "connection to server was lost"]
+            .iter()
+            .any(|start| line.starts_with(start))
+        {
+            self.errors += 1;
+            self.last_error = escape_control_chars(line.rsplit(": ").next().unwrap_or(line).trim());
+        }
+        is_order
+    }
+}

@@ -1,0 +1,86 @@
+//! The recipes of "On your own server", typed as they are shown into plain servers that replab didn't make. `tests/recipes` has the stories.
+
+use std::fmt::Write as _;
+use std::process::{Command, Stdio};
+
+use replab::scenario::recipes::SHIPPED_RECIPES;
+
+use crate::support::env::Backend;
+use crate::support::pgserver::{self, free_port};
+
+const SITE: &str = include_str!("../recipes/site.sh");
+const FAILOVER: &str = include_str!("../recipes/failover.sh");
+const SUBSCRIPTION: &str = include_str!("../recipes/subscription.sh");
+const COMMITS: &str = include_str!("../recipes/commits.sh");
+const STANDBYS: &str = include_str!("../recipes/standbys.sh");
+const NEWER: &str = include_str!("../recipes/newer.sh");
+const STORIES: [&str; 5] = [FAILOVER, SUBSCRIPTION, COMMITS, STANDBYS, NEWER];
+
+/// Runs a story in this `sh`.
+fn tell(mut shell: Command, story: &str) {
+    let (mut commands, mut queries) = (String::new(), String::new());
+    for recipe in SHIPPED_RECIPES.iter() {
+        for (arms, code) in [(&mut commands, &recipe.commands), (&mut queries, &recipe.query)] {
+            let _ = writeln!(arms, "{}) cat <<'END'\n{code}\nEND\n;;", recipe.name);
+        }
+    }
+    let script = format!(
+        "commands_of() {{ case $1 in\n{commands}esac; }}\nquery_of() {{ case $1 in\n{queries}esac; }}\n{SITE}{story}"
+    );
+    let output = shell.args(["-c", &script]).stdin(Stdio::null()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+/// With the PostgreSQL that is installed.
+fn tell_here(story: &str) {
+    let Some(bin) = pgserver::programs_or_skip() else { return };
+    let mut ports = std::collections::BTreeSet::new();
+    while ports.len() < 4 {
+        ports.insert(free_port().to_string());
+    }
+    let mut shell = pgserver::command("/bin/sh".as_ref());
+    shell.env("PATH", format!("{}:/usr/bin:/bin", bin.display())).env("PORTS", Vec::from_iter(ports).join(" "));
+    tell(shell, story);
+}
+
+#[test]
+fn standbys_are_built_and_survive_a_failover() {
+    tell_here(FAILOVER);
+}
+
+#[test]
+fn a_table_is_replicated_and_repaired() {
+    tell_here(SUBSCRIPTION);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn commits_and_standbys_are_looked_after() {
+    tell_here(COMMITS);
+    tell_here(STANDBYS);
+}
+
+/// The container only supplies the programs, and has no network.
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn all_recipes_work_in_docker_18() {
+    if !Backend::Docker(18).is_available() {
+        return;
+    }
+    for story in STORIES {
+        let mut shell = Command::new("docker");
+        shell.args(["run", "--rm", "--init", "--network=none", "--user=postgres", "--env=PORTS=6001 6002 6003 6004"]);
+        shell.args(["--entrypoint=sh", "replab/postgres:18"]);
+        tell(shell, story);
+    }
+}
+
+#[test]
+fn each_recipe_is_followed_and_its_query_is_checked() {
+    let lines: Vec<&str> = STORIES.iter().chain([&SITE]).flat_map(|story| story.lines()).map(str::trim).collect();
+    for name in SHIPPED_RECIPES.iter().map(|recipe| &recipe.name) {
+        assert!(lines.contains(&format!("follow {name}").as_str()), "no story follows {name}");
+        let asks = |line: &&str| line.starts_with(&format!("shows {name} ")) || line.contains(&format!("ask {name}"));
+        assert!(lines.iter().any(asks), "no story checks the query of {name}");
+    }
+}
