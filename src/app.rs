@@ -162,6 +162,7 @@ async fn run(cli: Cli) -> Result<u8> {
         }
         CliCommand::Run { lab, argv: words, .. } => run::run(common, lab.as_deref(), &words).await,
         CliCommand::Psql { node, lab } => run::run_psql(lab.as_deref(), node.as_deref()).await,
+        CliCommand::Shell(args) => cmd::shell::run(common, args).await,
         CliCommand::Notes { lab } => notes::run_notes_command(common, lab.as_deref()).await,
         CliCommand::Check { files } => check::run(common, &files),
         CliCommand::Schema => print::print_json(&scenario::lesson_json_schema()).map(|()| exit::OK),

@@ -12,10 +12,12 @@ use crate::ui::Shade;
 
 mod exam;
 mod help;
+mod shell;
 mod values;
 
 pub use exam::{ExamArgs, ExamLimits};
 pub use help::{build_clap_command, lab_commands_help, unused_options_warning};
+pub use shell::ShellArgs;
 use values::{
     fault_kind_parser, parse_byte_size, parse_columns_and_rows, parse_duration, parse_recording_position,
     parse_report_path, parse_setting_assignment, parse_writable_path,
@@ -347,6 +349,10 @@ pub enum CliCommand {
         #[arg(long, value_name = "ID")]
         lab: Option<String>,
     },
+    /// Open a shell on a node of the running lab.
+    ///
+    /// It runs as the server's user: psql is a superuser, and pg_ctl acts on this node. $P_HOST and $P_PORT lead to node p.
+    Shell(ShellArgs),
     /// Show the presenter's notes of the running lesson.
     Notes {
         /// The lab's ID, if several are running.

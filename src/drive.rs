@@ -27,6 +27,7 @@ mod polling;
 mod region;
 mod rule;
 mod shared_rows;
+mod shell;
 mod subscriptions;
 mod workload;
 
@@ -42,6 +43,7 @@ pub use link::firewall_check::watch_for_firewalls;
 pub use link::{refresh_relay_targets, spawn_traffic_reporter};
 use member::rejoin::{self, Rejoin};
 use operation::Operation;
+pub use shell::{open_shell, shell_banner};
 use subscriptions::ddl::Ddl;
 
 /// The result of one step of an action.
@@ -71,6 +73,8 @@ async fn execute(op: &Operation<impl Runtime>, action: &Action) -> ActionResult 
         Action::Files(node) => node::read_config_file_settings(op, node).await,
         Action::Replay { node, pause } => node::set_wal_replay_paused(op, node, *pause).await,
 
+        Action::Shell { node, script } => shell::run_script(op, node, script).await,
+
         Action::Promote(node) => handover::promotion::promote_manually(op, node).await,
         Action::PollStandbys { standbys, fence, after_ms, counts } => {
             sleep(Duration::from_millis(*after_ms)).await;
@@ -90,6 +94,7 @@ async fn execute(op: &Operation<impl Runtime>, action: &Action) -> ActionResult 
         }
         Action::Add { name, upstream } => member::add_standby(op, name, upstream).await,
         Action::AddFresh(name) => member::add_initdb_node(op, name).await,
+        Action::AddEmpty(name) => member::add_empty_node(op, name).await,
         Action::Remove { node, upstream } => member::run_remove_action(op, node, upstream.as_ref()).await,
 
         Action::Links(faults) => link::set_faults(op, faults).await,

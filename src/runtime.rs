@@ -25,12 +25,14 @@ pub mod ports;
 mod power;
 pub mod process;
 mod provision;
+mod shell;
 pub mod versions;
 
 pub use any::AnyRuntime;
 pub use nodes::{Nodes, RuntimeEvent};
 pub use power::Power;
 pub use provision::{DataOrigin, JobOutput, NodeFile, NodeJob, NodePath, Provision, TemplateSpec};
+pub use shell::{SHELL_PASSFILE, Shell, ShellInput, ShellOutput, ShellSpec};
 
 /// An error of a runtime: the operation and its node, the cause, and the next step for the user.
 #[derive(Clone, Debug, thiserror::Error)]

@@ -16,3 +16,4 @@ pub(super) mod price;
 pub(super) mod replay;
 pub(super) mod run;
 pub(super) mod send;
+pub(super) mod shell;

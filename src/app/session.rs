@@ -16,7 +16,7 @@ use crate::app::examiner::{LabHandle, shop};
 use crate::app::print;
 use crate::app::recorder::Recorder;
 use crate::app::share::Classroom;
-use crate::app::socket::{CommandSocket, PendingRequest, Reply, SocketAction};
+use crate::app::socket::{CommandSocket, PendingRequest, Reply, SocketAction, open_requested_shell};
 use crate::drive::{self, Context, RoleHolders};
 use crate::keys::KeyInput;
 use crate::model::basics::text::count_with_noun;
@@ -91,7 +91,7 @@ pub struct LabSession<R: Runtime> {
     targets: Option<RoleHolders>,
     /// The control socket; None if it isn't open.
     socket: Option<CommandSocket>,
-    /// Requests for the servers' addresses that arrived during startup.
+    /// Requests for the servers' addresses or for a shell that arrived during startup.
     pending_env_requests: Vec<PendingRequest>,
     /// The screen; None without one.
     pub projector: Option<Projector>,
@@ -340,7 +340,7 @@ impl<R: Runtime> LabSession<R> {
                 let number = socket.register_pending_command(command.clone(), open_request, &self.lab.shared);
                 self.submit(command, CommandOrigin::External(number));
             }
-            SocketAction::Env if self.lab.shared.stage == LabStage::Starting => {
+            SocketAction::Env | SocketAction::Shell(..) if self.lab.shared.stage == LabStage::Starting => {
                 self.pending_env_requests.push(open_request);
             }
             SocketAction::Env => match socket.write_passfile(&self.context.application_passfile_text()) {
@@ -360,6 +360,9 @@ impl<R: Runtime> LabSession<R> {
                 }
                 Err(why) => open_request.answer(Reply::failed(format!("can't write the password file: {why}"))),
             },
+            SocketAction::Shell(shell, opened) => {
+                open_requested_shell(&self.lab, &self.context, shell, opened, open_request);
+            }
             SocketAction::Eject(dir) => open_request.answer(eject::eject_lab(&self.lab, &dir).into()),
             SocketAction::Share(address) => open_request.answer(self.classroom.set_sharing_address(&address).into()),
             SocketAction::Press(key) => open_request.answer(match &mut self.projector {

@@ -2,6 +2,7 @@
 //! Only this user and root are served. Bad requests are refused before the lab sees them; valid ones become messages like any other.
 
 mod directory;
+mod shell;
 
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::fs::{self, DirBuilder, Permissions};
@@ -29,10 +30,11 @@ use crate::model::lab::journal::Actor;
 use crate::model::lab::messages::Playback;
 use crate::model::work::verdict::Verdict;
 use crate::model::{Lab, Model, OpId, Shared, Stamp};
-use crate::runtime::owner;
+use crate::runtime::{Shell, ShellOutput, owner};
 use crate::ui::notes::Notes;
 
 pub use directory::{KIND, list_reachable_labs, list_socket_leftovers, remove_stale_socket};
+pub use shell::{ShellRequest, open_requested_shell};
 
 /// The version of the protocol.
 pub const VERSION: u64 = 1;
@@ -69,6 +71,8 @@ pub enum RequestBody {
     Press(String),
     /// Pastes text into the window that is open on the lab's screen.
     Paste(String),
+    /// A shell on a node. After a successful [`SocketResponse::Done`] its streams follow.
+    Shell(ShellRequest),
 }
 
 /// The lab's first line.
@@ -98,6 +102,8 @@ pub enum SocketResponse {
     Refused(String),
     /// The current notes; None while no lesson is playing.
     Notes(Option<Notes>),
+    /// The output or the end of a shell.
+    Shell(ShellOutput),
 }
 
 /// The result of a command.
@@ -144,6 +150,8 @@ pub enum SocketAction {
     Press(KeyInput),
     /// Lets browsers see the lab at this address.
     Share(String),
+    /// Opens a shell, and hands it to the task that serves the client.
+    Shell(ShellRequest, mpsc::Sender<Shell>),
 }
 
 impl FromStr for SocketAction {
@@ -367,7 +375,9 @@ async fn serve_client(stream: UnixStream, mut service: SocketService) -> io::Res
         return Ok(());
     }
     write_with_timeout(&mut out, &service.greeting).await?;
+    let (opened, mut shells) = mpsc::channel(1);
     let action = match parse_request(&first) {
+        Ok(RequestBody::Shell(request)) => Ok(SocketAction::Shell(request, opened)),
         Ok(RequestBody::Notes) => return stream_notes(&mut out, &mut service.notes).await,
         Ok(RequestBody::Do(text)) => text.parse(),
         Ok(RequestBody::Paste(text)) => Ok(SocketAction::Press(KeyInput::Paste(text))),
@@ -382,7 +392,13 @@ async fn serve_client(stream: UnixStream, mut service: SocketService) -> io::Res
     let sent = service.requests.send(PendingRequest { action, reply }).await;
     // If the lab has ended, the closed connection notifies the client.
     let (Ok(()), Ok(reply)) = (sent, answer.await) else { return Ok(()) };
-    write_with_timeout(&mut out, &json_line(&SocketResponse::Done(reply))).await
+    write_with_timeout(&mut out, &json_line(&SocketResponse::Done(reply))).await?;
+    if let Ok(shell) = shells.try_recv() {
+        input.get_mut().set_limit(u64::MAX);
+        // In its own task, so that open shells don't count as clients.
+        tokio::spawn(service.stop.run_until_cancelled_owned(shell::relay_shell(shell, input, out)));
+    }
+    Ok(())
 }
 
 fn parse_request(first_line: &[u8]) -> Result<RequestBody, String> {

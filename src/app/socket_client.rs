@@ -7,12 +7,14 @@ use color_eyre::eyre::{Result, WrapErr, bail};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines, Take};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::app::paths;
-use crate::app::socket::{self, Greeting, Reply, RequestBody, SocketRequest, SocketResponse, VERSION};
+use crate::app::socket::{self, Greeting, Reply, RequestBody, ShellRequest, SocketRequest, SocketResponse, VERSION};
 use crate::cli::UsageError;
 use crate::model::escape_control_chars;
+use crate::runtime::{ShellInput, ShellOutput};
 use crate::ui::notes::Notes;
 
 /// Time for a lab's first line: a running lab responds immediately.
@@ -28,7 +30,7 @@ pub struct LabConnection {
     started: jiff::Timestamp,
     lines: Lines<BufReader<Take<OwnedReadHalf>>>,
     /// Held open: dropping it would shut down the sending half of the connection.
-    _out: OwnedWriteHalf,
+    out: Option<OwnedWriteHalf>,
 }
 
 impl LabConnection {
@@ -62,7 +64,7 @@ impl LabConnection {
         let first = first.wrap_err_with(|| format!("lab {lab} doesn't answer"))?.unwrap_or_default();
         let greeting = parse_greeting(&first).map_err(|why| UsageError(format!("lab {lab}: {why}")))?;
         let started = greeting.started.parse().wrap_err("invalid start time from the lab")?;
-        Ok(Self { lab: greeting.lab, description: greeting.description, started, lines, _out: out })
+        Ok(Self { lab: greeting.lab, description: greeting.description, started, lines, out: Some(out) })
     }
 
     /// None when the lab has ended.
@@ -89,6 +91,46 @@ impl LabConnection {
     pub fn lab_age_us(&self) -> u64 {
         u64::try_from(jiff::Timestamp::now().duration_since(self.started).as_micros()).unwrap_or(0)
     }
+}
+
+/// A shell that a running lab has started. Dropping it hangs up.
+#[derive(Debug)]
+pub struct ShellConnection {
+    pub connection: LabConnection,
+    /// The lines to show before its output.
+    pub banner: Vec<String>,
+    pub input: mpsc::Sender<ShellInput>,
+}
+
+impl ShellConnection {
+    /// Its next output; [`ShellOutput::Lost`] when the lab has ended.
+    pub async fn next_output(&mut self) -> ShellOutput {
+        // A shell's output has no limit.
+        self.connection.lines.get_mut().get_mut().set_limit(MAX_RECEIVED_BYTES);
+        match self.connection.next_response().await {
+            Some(SocketResponse::Shell(output)) => output,
+            _ => ShellOutput::Lost(format!("lab {} has ended", self.connection.lab)),
+        }
+    }
+}
+
+/// Asks a lab for a shell. A refusal is a [`UsageError`].
+pub async fn open_shell(lab: Option<&str>, request: ShellRequest) -> Result<ShellConnection> {
+    let mut connection = LabConnection::open(lab, RequestBody::Shell(request)).await?;
+    let (banner, mut out) = match (connection.next_response().await, connection.out.take()) {
+        (Some(SocketResponse::Done(Reply { error: Some(why), .. }) | SocketResponse::Refused(why)), _) => {
+            bail!(UsageError(escape_control_chars(&why)));
+        }
+        (Some(SocketResponse::Done(reply)), Some(out)) => (reply.journal, out),
+        _ => bail!(UsageError(format!("lab {} ended before it answered", connection.lab))),
+    };
+    let (input, mut inputs) = mpsc::channel::<ShellInput>(16);
+    tokio::spawn(async move {
+        while let Some(next) = inputs.recv().await
+            && out.write_all(socket::json_line(&next).as_bytes()).await.is_ok()
+        {}
+    });
+    Ok(ShellConnection { connection, banner, input })
 }
 
 /// Chooses among the running labs, each given with its description.
@@ -139,7 +181,7 @@ pub async fn send_command_unless_lab_ends(lab: Option<&str>, command_text: Strin
     match connection.next_response().await {
         Some(SocketResponse::Done(reply)) => Ok(Ok(reply)),
         Some(SocketResponse::Refused(why)) => bail!(UsageError(escape_control_chars(&why))),
-        Some(SocketResponse::Notes(_)) | None => Ok(Err(connection.lab)),
+        Some(SocketResponse::Notes(_) | SocketResponse::Shell(_)) | None => Ok(Err(connection.lab)),
     }
 }
 

@@ -25,6 +25,7 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
             ("up", LAB),
             ("do", &[OUTPUT, &["read-only"]]),
             ("psql", &[]),
+            ("shell", &[&["read-only"]]),
             ("chaos", &[SELECT, START, OUTPUT, SESSION]),
             ("price", &[SELECT, START, OUTPUT, SESSION]),
             ("eject", &[&["image", "postgres", "set"]]),

@@ -7,7 +7,7 @@ pub mod firewall_check;
 mod relay;
 mod shell_commands;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -35,6 +35,8 @@ const TRAFFIC_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 pub struct Network {
     /// One per standby and upstream, and one per node whose link to the clients is slow or has a fault.
     links: Mutex<BTreeMap<LinkEnds, Arc<Link>>>,
+    /// The links whose addresses shells were given. They stay when a standby is repointed.
+    of_shells: Mutex<BTreeSet<LinkEnds>>,
     /// Node addresses for external applications; created on first request.
     endpoints: Mutex<Endpoints>,
     /// Held while a node's address is asked for and passed to the relays, so that the latest answer wins.
@@ -83,6 +85,18 @@ pub async fn open_link_to_upstream(
         point_relays_at_node(lab, upstream).await?;
     }
     Ok(from)
+}
+
+/// How a shell on `node` connects to `other`, which may be down and be started by hand later.
+pub async fn open_link_for_shell(lab: &Context<impl Nodes>, node: &NodeName, other: &NodeName) -> Result<Upstream> {
+    lock_ignoring_poison(&lab.network.of_shells).insert(replication_link_ends(node, other));
+    let to = prepare_link_to_upstream(lab, node, other).await?;
+    if let Some(link) = find_link_between(lab, node, other).filter(|link| !link.has_target()) {
+        let _guard = lab.network.dialling.lock().await;
+        link.set_target(current_address(lab, other).await.unwrap_or(DialTarget::Down));
+        link.relay.wait_for_faults_applied().await;
+    }
+    Ok(to)
 }
 
 /// How `standby` will connect to `upstream`: directly, or through a relay, created here if missing. A new relay lets nothing through before [`dial`].
@@ -335,6 +349,7 @@ pub fn remove_all_links(lab: &Context<impl Nodes>) {
     lab.network_conditions().faults = Links::default();
     *lab.no_relay_reason() = None;
     lab.links().clear();
+    lock_ignoring_poison(&lab.network.of_shells).clear();
 }
 
 /// Removes the relays and faults of a node that is gone.
@@ -346,5 +361,10 @@ pub fn remove_links_of_node(lab: &Context<impl Nodes>, node: &NodeName) {
 }
 
 pub fn remove_link(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) {
-    lab.links().remove(&replication_link_ends(standby, upstream));
+    let ends = replication_link_ends(standby, upstream);
+    if !lock_ignoring_poison(&lab.network.of_shells).contains(&ends) {
+        lab.links().remove(&ends);
+    } else if let Some(link) = find_link_between(lab, standby, upstream) {
+        link.relay.close_all_connections();
+    }
 }

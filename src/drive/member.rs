@@ -100,6 +100,16 @@ async fn create_initdb_node(op: &Operation<impl Runtime>, name: &NodeName) -> Re
     link::point_relays_at_node(lab, name).await
 }
 
+/// Creates a node without data. It is sampled from now on, so the lab sees the server that the user starts there.
+pub async fn add_empty_node(op: &Operation<impl Runtime>, name: &NodeName) -> ActionResult {
+    let lab = &op.lab;
+    op.steps.record_note(format!("{name}: an empty data directory"));
+    lab.runtime.create(name, DataOrigin::Empty, &[conf::passfile(&lab.passwords.replication)]).await?;
+    register_node(lab, name, None, lab.control_passwords()).await?;
+    spawn_sampler(lab, name);
+    Ok(OpOutput::Plain)
+}
+
 /// Starts a new node, and doesn't wait until it answers. New links to the node stay closed until [`link::point_relays_at_node`].
 pub async fn launch_without_waiting(
     lab: &Context<impl Power>,
@@ -109,6 +119,15 @@ pub async fn launch_without_waiting(
 ) -> Result<Control> {
     lock_ignoring_poison(&lab.cluster.own_slots).insert(node.to_string());
     lab.runtime.start(node).await?;
+    register_node(lab, node, upstream, passwords).await
+}
+
+async fn register_node(
+    lab: &Context<impl Nodes>,
+    node: &NodeName,
+    upstream: Option<&NodeName>,
+    passwords: Vec<Secret>,
+) -> Result<Control> {
     let control = Control::new(lab.runtime.control_address(node).await?, passwords);
     let handle =
         NodeHandle { control: control.clone(), sampler_token: lab.shutdown.child_token(), upstream: upstream.cloned() };

@@ -31,6 +31,7 @@ mod region;
 pub(crate) mod requests;
 mod rule;
 mod shared_rows;
+mod shell;
 pub mod steps;
 mod subscriptions;
 mod syntax;
@@ -48,6 +49,7 @@ pub use node::{NodeCommand, PowerAction, SettingContext};
 pub use region::{MAX_ROUND_TRIP_US, RegionAction, RegionCommand};
 pub use rule::RuleCommand;
 pub use shared_rows::SharedRowsCommand;
+pub use shell::ShellCommand;
 pub use subscriptions::SubscriptionCommand;
 pub use syntax::CommandSpec;
 pub use workload::{Rate, WorkloadCommand};
@@ -96,6 +98,7 @@ families! {
     Region RegionCommand region "Acts on regions.";
     Compare CompareCommand compare "Runs a benchmark comparison.";
     Exam ExamCommand exam "Runs an exam trial.";
+    Shell ShellCommand shell "Runs a program on a node.";
     Lab LabCommand lab "Acts on the whole lab.";
     Aimed GroupCommand for_group "Targets one of several groups.";
 }

@@ -7,7 +7,7 @@ use crate::model::{Lsn, NodeName};
 use crate::pg::quote::{conninfo_value, is_setting_name, passfile_field};
 use crate::pg::secret::{Passwords, Secret, TemplateKey};
 use crate::pg::sql;
-use crate::runtime::{NodeFile, NodeJob, NodePath, TemplateSpec};
+use crate::runtime::{NodeFile, NodeJob, NodePath, SHELL_PASSFILE, TemplateSpec};
 
 /// The name of the [`passfile`] in a node's private directory.
 pub const PASSFILE: &str = "passfile";
@@ -62,7 +62,9 @@ const HBA: &str = "\
 local all         postgres                 peer
 local all         all                      scram-sha-256
 local replication replab_repl              scram-sha-256
+local replication replab                   scram-sha-256
 host  replication replab_repl all          scram-sha-256
+host  replication replab      all          scram-sha-256
 host  all         all         all          scram-sha-256
 ";
 
@@ -294,6 +296,12 @@ fn auto_conf(node: &NodeName, lines: &str) -> NodeFile {
 /// The passfile (manual, "The Password File"): the replication role's password, for any host.
 pub fn passfile(replication_password: &Secret) -> NodeFile {
     private_dir_file(PASSFILE, passfile_line(sql::REPL_ROLE, replication_password))
+}
+
+/// The passfile of a node's shells: the superuser's and the replication role's passwords.
+pub fn shell_passfile(passwords: &Passwords) -> NodeFile {
+    let roles = [(sql::CONTROL_ROLE, &passwords.control), (sql::REPL_ROLE, &passwords.replication)];
+    private_dir_file(SHELL_PASSFILE, roles.map(|(role, password)| passfile_line(role, password)).concat())
 }
 
 /// The text of a passfile for external applications: they have the rights of a lesson.

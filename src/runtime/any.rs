@@ -10,7 +10,7 @@ use super::docker::DockerRuntime;
 use super::process::ProcessRuntime;
 use super::{
     DataOrigin, JobOutput, NodeFile, NodeJob, NodePath, Nodes, Power, ProgressSender, Provision, Result, RuntimeEvent,
-    TemplateSpec,
+    Shell, ShellSpec, TemplateSpec,
 };
 use crate::model::NodeName;
 use crate::relay::{DialTarget, RelaySite};
@@ -93,6 +93,7 @@ impl Provision for AnyRuntime {
         async fn run(node: &NodeName, job: &NodeJob) -> Result<JobOutput>;
         async fn start_temporarily(node: &NodeName, files: &[NodeFile]) -> Result<()>;
         async fn has_server_exited_with_error(node: &NodeName) -> Result<bool>;
+        async fn open_shell(node: &NodeName, spec: &ShellSpec) -> Result<Shell>;
         async fn destroy(node: &NodeName) -> Result<()>;
         async fn destroy_all() -> Result<()>;
     }

@@ -21,10 +21,12 @@ use table::{ContainerNode, NodeTable};
 use template::TemplateImage;
 
 mod archive;
+mod attendant;
 mod builds;
 mod confine;
 mod connection;
 mod container;
+mod exec;
 mod failure;
 mod free_space;
 mod freezer;
@@ -49,6 +51,7 @@ mod relay_container;
 mod relay_mode;
 #[cfg(test)]
 mod scripted;
+mod shell;
 mod ssh;
 mod table;
 mod template;
@@ -79,6 +82,8 @@ pub struct DockerRuntime {
     tasks: TaskTracker,
     /// Whether a node was started since `prepare`. Locked by a node's first start, see `start_with_script`.
     any_started: tokio::sync::Mutex<bool>,
+    /// Locked while a container is made ready for its first shell.
+    attending: tokio::sync::Mutex<()>,
     prepared: Mutex<Option<Prepared>>,
     reachability: tokio::sync::Mutex<Option<Reachability>>,
     relays: RelayMode,
@@ -117,6 +122,7 @@ impl DockerRuntime {
             root: OnceCell::new(),
             tasks: TaskTracker::new(),
             any_started: tokio::sync::Mutex::default(),
+            attending: tokio::sync::Mutex::default(),
             prepared: Mutex::default(),
             reachability: tokio::sync::Mutex::default(),
             relays: RelayMode::default(),

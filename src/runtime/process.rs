@@ -21,6 +21,7 @@ use node::ProcessNode;
 use os_user::OsUser;
 pub use programs::{Programs, how_to_install};
 
+mod by_hand;
 pub mod clean;
 mod copy;
 mod directories;
@@ -34,6 +35,7 @@ mod os_user;
 mod power;
 mod programs;
 mod provision;
+mod shell;
 mod template;
 mod tree;
 

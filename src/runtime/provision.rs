@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{Nodes, ProgressSender, Result};
+use super::{Nodes, ProgressSender, Result, Shell, ShellSpec};
 use crate::model::NodeName;
 
 /// Whether a server with this exit code failed on its own: 1 is a fatal error or a failed startup process, 2 a
@@ -123,6 +123,8 @@ pub trait Provision: Nodes {
     /// Whether the server that `start_temporarily` started has failed on its own: it ended with PostgreSQL's exit code of
     /// a failure, not by a signal or a clean stop, and the container, if it has one, still runs.
     fn has_server_exited_with_error(&self, node: &NodeName) -> impl Future<Output = Result<bool>> + Send;
+    /// Starts a shell as the server's user, whether the server runs or not. A server that is started in it is the node's like any other.
+    fn open_shell(&self, node: &NodeName, spec: &ShellSpec) -> impl Future<Output = Result<Shell>> + Send;
     /// Removes the node, running or not, with all its data.
     fn destroy(&self, node: &NodeName) -> impl Future<Output = Result<()>> + Send;
     /// Removes everything of this lab: nodes, network, directories. Templates and images stay.

@@ -21,4 +21,5 @@ mod reports;
 mod scenarios;
 mod screenshots;
 mod share;
+mod shell;
 mod shipped;

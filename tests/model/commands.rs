@@ -45,6 +45,8 @@ const EXAMPLES: &[&str] = &[
     "add s3",
     "add s3 from s1",
     "add x fresh",
+    "add x empty",
+    "shell p pg_ctl stop -m fast && echo 'in a'",
     "remove s3",
     "raise s1",
     "files s1",

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::events::EventFeed;
 use crate::app::page::{SHADES, SIZE, html};
 use crate::app::playhead::export_view;
+use crate::model::commands::ShellCommand;
 use crate::model::lessons::script::Script;
 use crate::model::{Lab, Stamp};
 use crate::pg::secret::Secret;
@@ -90,7 +91,7 @@ impl Broadcast {
                 Some(json!({"number": self.labs, "title": title, "cols": SIZE.0, "rows": SIZE.1, "ms": FRAME_MS}));
         }
         self.sent.at = lab.shared.now;
-        let is_secret = |text: &str| may_reveal_password(text, secrets);
+        let is_secret = |text: &str| may_reveal_password(text, secrets) || ShellCommand::is_shown_in(text);
         let lab = lab.redacted(is_secret);
         self.add_frame(&lab, &mut event);
         self.add_lesson_text(&lab, &mut event);

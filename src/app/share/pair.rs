@@ -78,7 +78,7 @@ impl PairReporter {
         // These have free text.
         let words = match text.split(' ').next() {
             Some("ddl") => 1,
-            Some("sql" | "file" | "set") => 2,
+            Some("sql" | "file" | "set" | "shell") => 2,
             _ => usize::MAX,
         };
         self.pair.send_modify(|pair| {

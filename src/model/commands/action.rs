@@ -79,6 +79,12 @@ pub enum Action {
         upstream: NodeName,
     },
     AddFresh(NodeName),
+    AddEmpty(NodeName),
+    /// Runs one line of `sh` on a node.
+    Shell {
+        node: NodeName,
+        script: String,
+    },
     Remove {
         node: NodeName,
         upstream: Option<NodeName>,

@@ -75,6 +75,7 @@ pub fn handler_of(command: &Command) -> &dyn CommandHandler {
         Command::Region(command) => command,
         Command::Compare(command) => command,
         Command::Exam(command) => command,
+        Command::Shell(command) => command,
         Command::Lab(command) => command,
         Command::Aimed(aimed) => handler_of(aimed.command()),
     }

@@ -37,6 +37,7 @@ pub enum MemberCommand {
     Rejoin { node: NodeName, method: Option<RejoinMethod> },
     Add { name: NodeName, from: Option<NodeName> },
     AddFresh(NodeName),
+    AddEmpty(NodeName),
     Remove(NodeName),
 }
 
@@ -51,10 +52,11 @@ spellings! {
         [node] => Rejoin { node, method: None };
         [node "rewind"] => Rejoin { node, method: Some(RejoinMethod::Rewind) };
         [node "rebuild"] => Rejoin { node, method: Some(RejoinMethod::Rebuild) };
-    "add" "NAME [from NODE] | NAME fresh" "a new standby by pg_basebackup, or a separately initialised server":
+    "add" "NAME [from NODE] | NAME fresh | NAME empty" "a new standby by pg_basebackup, a separately initialised server, or an empty data directory to fill in a shell":
         [name] => Add { name, from: None };
         [name "from" from] => Add { name, from: Some(from) };
         [name "fresh"] => AddFresh(name);
+        [name "empty"] => AddEmpty(name);
     "remove" "NODE" "remove a node and all its data":
         [node] => Remove(node);
 }
@@ -89,7 +91,7 @@ impl C {
                 repoints: true,
                 ..CommandFacts::with_process_effect(ProcessEffect::IsCopied, name)
             },
-            Self::AddFresh(name) => CommandFacts {
+            Self::AddFresh(name) | Self::AddEmpty(name) => CommandFacts {
                 names: Vec::new(),
                 creates: Some(name.clone()),
                 ..CommandFacts::with_process_effect(ProcessEffect::Starts, name)
@@ -109,7 +111,7 @@ impl CommandHandler for C {
             Self::FollowAll(upstream) => validate_follow_all(model, upstream),
             Self::Rejoin { node, method } => validate_rejoin(model, node, *method),
             Self::Add { name, from } => validate_add(model, name, from.as_ref()),
-            Self::AddFresh(name) => require_unused_name(model, name),
+            Self::AddFresh(name) | Self::AddEmpty(name) => require_unused_name(model, name),
             Self::Remove(n) => validate_remove(model, n),
         }
     }
@@ -123,7 +125,9 @@ impl CommandHandler for C {
                     .map_or(String::new(), |(old, new)| format!("{old} is down: {new} becomes the lab's primary. "))
             ),
             Self::Remove(n) => format!("{n} is removed with all its data. This can't be undone."),
-            Self::Follow { .. } | Self::FollowAll(_) | Self::Add { .. } | Self::AddFresh(_) => String::new(),
+            Self::Follow { .. } | Self::FollowAll(_) | Self::Add { .. } | Self::AddFresh(_) | Self::AddEmpty(_) => {
+                String::new()
+            }
         }
     }
 
@@ -146,6 +150,7 @@ impl CommandHandler for C {
             }
             Self::Add { name, from } => Action::Add { name, upstream: from.map_or_else(primary, Ok)? },
             Self::AddFresh(name) => Action::AddFresh(name),
+            Self::AddEmpty(name) => Action::AddEmpty(name),
             Self::Remove(node) => Action::Remove { upstream: model.node(&node).and_then(|n| n.upstream.clone()), node },
         }))
     }
@@ -159,14 +164,14 @@ impl CommandHandler for C {
                 return effects;
             }
             Self::Add { name, from } => add_node_to_model(model, name, from.clone().or_else(|| model.primary.clone())),
-            Self::AddFresh(name) => add_node_to_model(model, name, None),
+            Self::AddFresh(name) | Self::AddEmpty(name) => add_node_to_model(model, name, None),
             Self::Follow { .. } | Self::Remove(_) => {}
         }
         Vec::new()
     }
 
     fn on_failure(&self, model: &mut ModelMut) {
-        if let Self::Add { name, .. } | Self::AddFresh(name) = self {
+        if let Self::Add { name, .. } | Self::AddFresh(name) | Self::AddEmpty(name) = self {
             model.nodes.retain(|n| n.name != *name || n.sample.is_some());
         }
     }
@@ -182,6 +187,7 @@ impl CommandHandler for C {
                     node.phase = None;
                 }
             }
+            Self::AddEmpty(_) => {}
             Self::Remove(n) => return on_removed(model, n),
         }
         Vec::new()
@@ -203,6 +209,9 @@ impl CommandHandler for C {
                     "{n} is a separately initialised server: another system identifier, so it can never replicate physically"
                 );
                 (Tone::Good, text)
+            }
+            (Self::AddEmpty(n), _) => {
+                (Tone::Good, format!("{n} has an empty data directory and no server: fill it in `replab shell {n}`"))
             }
             (Self::Remove(n), _) => (Tone::Warn, format!("{n} and its data were removed")),
         }

@@ -171,6 +171,8 @@ pub enum OpOutput {
     Sql(SqlResult),
     /// The lines of a server's files that differ from the defaults.
     Files(SqlResult),
+    /// A script succeeded: the end of its output, as one line.
+    Printed(String),
     /// Subscriptions connect to another server now.
     #[serde(rename = "Rewired")]
     Reconnected {

@@ -97,6 +97,11 @@ impl TarArchive {
         self.add_file(KEPT_MARK, if kept { "held" } else { "" })
     }
 
+    /// Marks the container to start without its server, for a shell. Clearing the flag above clears this too.
+    pub(super) fn add_no_server_flag(self) -> Result<Self> {
+        self.add_file(KEPT_MARK, "idle")
+    }
+
     fn add_entry(mut self, path: &str, mode: u32, kind: tar::EntryType, text: &str) -> Result<Self> {
         let mut header = tar::Header::new_gnu();
         header.set_entry_type(kind);

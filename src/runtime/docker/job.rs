@@ -6,9 +6,10 @@ use tokio::time::timeout;
 
 use super::DockerRuntime;
 use super::archive::{self, DATA, NEW_DATA, PRIVATE};
+use super::attendant::Attendant;
 use super::container::Container;
-use super::failure::error_with_hint;
-use super::kept_container::KeptContainer;
+use super::failure::{error_with_hint, runtime_error};
+use super::kept_container::{ENDED, KeptContainer};
 use super::text::{sanitize_multiline, shell_quote};
 use crate::model::NodeName;
 use crate::runtime::{JobOutput, NodeJob, Result};
@@ -27,15 +28,40 @@ const LAST_EVENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl DockerRuntime {
     pub(super) async fn run_job(&self, node: &NodeName, container: &Container, job: &NodeJob) -> Result<JobOutput> {
-        let code = match self.nodes.idle_kept_container(node) {
-            Some(kept) => self.run_job_in_kept_container(node, container, &kept, job).await?,
-            None => self.run_job_in_stopped_container(node, container, job).await?,
+        let code = match (self.nodes.attendant(node), self.nodes.idle_kept_container(node)) {
+            (Some(attendant), _) => self.run_job_beside_shells(node, container, &attendant, job).await?,
+            (None, Some(kept)) => self.run_job_in_kept_container(node, container, &kept, job).await?,
+            (None, None) => self.run_job_in_stopped_container(node, container, job).await?,
         };
         if code == 0 && job.silent {
             return Ok(JobOutput { code: Some(0), output: String::new() });
         }
         let output = archive::read_container_file(container, OUTPUT).await?.unwrap_or_default();
         Ok(JobOutput { code: (code <= SIGNAL_BASE).then_some(code), output: sanitize_multiline(output_tail(&output)) })
+    }
+
+    /// Returns the job's exit code. If the job is cut short, the container is killed with its shells.
+    async fn run_job_beside_shells(
+        &self,
+        node: &NodeName,
+        container: &Container,
+        attendant: &Attendant,
+        job: &NodeJob,
+    ) -> Result<i64> {
+        let what = &container.what;
+        attendant.ask("mkdir -p /replab/data", what).await?;
+        if attendant.is_server_up() {
+            return Err(error_with_hint(what, "the server is running", format!("stop it first: stop {node}")));
+        }
+        if !job.before.is_empty() {
+            self.new_server_owned_archive(what)?.add_node_files(&job.before)?.upload(container).await?;
+        }
+        let ended = attendant.ask_within(&script_for_kept_container(job)?, job.limit, what).await;
+        if ended.is_err() {
+            container.kill().await?;
+        }
+        let code = ended?.trim().strip_prefix(ENDED).and_then(|code| code.parse().ok());
+        code.ok_or_else(|| runtime_error(what, "its exit code is unknown"))
     }
 
     /// Returns the job's exit code. If the job is cut short, the container is killed and no longer kept.

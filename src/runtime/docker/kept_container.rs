@@ -30,7 +30,7 @@ use crate::runtime::events::EventSender;
 /// Ends each command for the first process: see `node.sh`.
 const END_OF_COMMAND: &str = "# replab: that is all";
 /// The first process reports an exit code after this word.
-const ENDED: &str = "ended ";
+pub(super) const ENDED: &str = "ended ";
 /// The first process confirms its release with this word.
 const FREE: &str = "free";
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,7 +43,7 @@ enum ContainerPhase {
     Idle(i64),
     /// The release was sent, but not confirmed.
     Releasing,
-    /// Released: the server replaces the first process.
+    /// Released: the container ends with its server.
     Released,
     Gone,
 }
@@ -126,10 +126,10 @@ impl KeptContainer {
         Ok(())
     }
 
-    /// Starts the server in place of the first process and releases the container. After success no command is still in flight.
-    pub(super) async fn exec_server_as_main_process(&self, operation: &str) -> Result<()> {
+    /// Starts the server as any other start does, and releases the container. After success no command is still in flight.
+    pub(super) async fn release_with_server(&self, operation: &str) -> Result<()> {
         self.phase.send_replace(ContainerPhase::Releasing);
-        self.send_script(&format!("trap - INT\necho '{FREE}'\nexec postgres \"$@\" </dev/null\n"), operation).await?;
+        self.send_script(&format!("trap - INT\necho '{FREE}'\nrun_node \"$@\"\n"), operation).await?;
         match timeout(RELEASE_TIMEOUT, self.wait_for_phase_after(ContainerPhase::Releasing)).await {
             Ok(ContainerPhase::Released) => Ok(()),
             Ok(_) => Err(runtime_error(operation, "its container stopped before it received the start command")),

@@ -20,7 +20,9 @@ impl Nodes for DockerRuntime {
 
     async fn is_up(&self, node: &NodeName) -> Result<bool> {
         let container = self.container(node, &format!("inspect {node}"))?;
-        Ok(self.nodes.idle_kept_container(node).is_none() && container.is_running().await?)
+        let has_no_server = self.nodes.idle_kept_container(node).is_some()
+            || self.nodes.attendant(node).is_some_and(|attendant| !attendant.is_server_up());
+        Ok(!has_no_server && container.is_running().await?)
     }
 
     async fn control_address(&self, node: &NodeName) -> Result<SocketAddr> {
@@ -45,6 +47,9 @@ impl Nodes for DockerRuntime {
             (self.require_prepared(&what)?.network.await?, self.node_and_container(node, &what)?);
         if self.nodes.is_running_job(&found.id) {
             return Err(runtime_error(what, "a program runs in its place"));
+        }
+        if self.nodes.attendant(node).is_some_and(|attendant| !attendant.is_server_up()) {
+            return Err(runtime_error(what, "it is down"));
         }
         // If this host reaches the nodes itself, clients needn't go through the relay container.
         let helper =

@@ -24,6 +24,9 @@ impl Power for DockerRuntime {
 
     async fn stop(&self, node: &NodeName, limit: Duration) -> Result<()> {
         let container = self.container(node, &format!("stop {node}"))?;
+        if let Some(attendant) = self.nodes.attendant(node) {
+            return attendant.stop_server(limit, &container.what).await;
+        }
         match self.nodes.kept_container(node) {
             Some(kept) => kept.stop_server(&container, limit).await,
             None => container.stop(limit).await,
@@ -32,16 +35,32 @@ impl Power for DockerRuntime {
 
     async fn kill(&self, node: &NodeName) -> Result<()> {
         let container = self.container(node, &format!("kill {node}"))?;
-        self.nodes.with_entry(node, |entry| entry.kept = None);
+        // The shells stay, unless only the engine can end the server.
+        if let Some(attendant) = self.nodes.attendant(node)
+            && container.state().await?.paused != Some(true)
+            && attendant.kill_server(&container.what).await.is_ok()
+        {
+            return Ok(());
+        }
+        self.nodes.with_entry(node, |entry| (entry.kept, entry.attendant) = (None, None));
         container.kill().await
     }
 
     async fn freeze(&self, node: &NodeName) -> Result<()> {
-        self.container(node, &format!("freeze {node}"))?.set_frozen(true).await
+        let container = self.container(node, &format!("freeze {node}"))?;
+        match self.nodes.attendant(node) {
+            Some(attendant) => attendant.set_frozen(true, &container.what).await,
+            None => container.set_frozen(true).await,
+        }
     }
 
     async fn thaw(&self, node: &NodeName) -> Result<()> {
-        self.container(node, &format!("thaw {node}"))?.set_frozen(false).await
+        let container = self.container(node, &format!("thaw {node}"))?;
+        container.set_frozen(false).await?;
+        match self.nodes.attendant(node) {
+            Some(attendant) => attendant.set_frozen(false, &container.what).await,
+            None => Ok(()),
+        }
     }
 
     fn freeze_unsupported_reason(&self) -> Option<String> {
@@ -61,8 +80,11 @@ impl DockerRuntime {
     async fn start_server(&self, name: &NodeName) -> Result<()> {
         let what = format!("start {name}");
         let (node, container) = self.node_and_container(name, &what)?;
+        if let Some(attendant) = self.nodes.attendant(name) {
+            return attendant.start_server(&what).await;
+        }
         if let Some(kept) = self.nodes.idle_kept_container(name) {
-            let released = kept.exec_server_as_main_process(&what).await;
+            let released = kept.release_with_server(&what).await;
             self.nodes.with_entry(name, |entry| {
                 entry.kept = None;
                 entry.is_marked = false;

@@ -10,10 +10,11 @@ use super::kept_container::KeptContainer;
 use super::table::ContainerNode;
 use super::{DockerRuntime, Prepared, leftovers, template};
 use crate::model::NodeName;
+use crate::model::nodes::sample::NodeState;
 use crate::runtime::provision::is_server_error_exit_code;
 use crate::runtime::{
-    DataOrigin, JobOutput, NodeFile, NodeJob, NodePath, ProgressSender, Provision, Result, TemplateSpec,
-    lock_ignoring_poison,
+    DataOrigin, JobOutput, NodeFile, NodeJob, NodePath, ProgressSender, Provision, Result, Shell, ShellSpec,
+    TemplateSpec, lock_ignoring_poison,
 };
 
 /// Time for the engine to answer the requests that are still in progress.
@@ -96,6 +97,10 @@ impl Provision for DockerRuntime {
         let what = format!("start {name}");
         let (node, container) = self.ensure_initial_files_written(name, &what).await?;
         let pack = self.new_server_owned_archive(&what)?.add_node_files(files)?;
+        if let Some(attendant) = self.nodes.attendant(name) {
+            pack.upload(&container).await?;
+            return attendant.start_server(&what).await;
+        }
         if let Some(kept) = self.nodes.idle_kept_container(name) {
             pack.upload(&container).await?;
             return kept.restart_server(&what).await;
@@ -109,7 +114,15 @@ impl Provision for DockerRuntime {
     }
 
     async fn has_server_exited_with_error(&self, node: &NodeName) -> Result<bool> {
-        Ok(self.nodes.kept_container(node).and_then(|kept| kept.exit_code()).is_some_and(is_server_error_exit_code))
+        let code = match self.nodes.attendant(node).and_then(|attendant| attendant.state()) {
+            Some(NodeState::Exited(code)) => code,
+            _ => self.nodes.kept_container(node).and_then(|kept| kept.exit_code()),
+        };
+        Ok(code.is_some_and(is_server_error_exit_code))
+    }
+
+    async fn open_shell(&self, node: &NodeName, spec: &ShellSpec) -> Result<Shell> {
+        self.start_shell(node, spec).await
     }
 
     async fn destroy(&self, name: &NodeName) -> Result<()> {
@@ -137,7 +150,7 @@ impl Provision for DockerRuntime {
 
 impl DockerRuntime {
     /// The node and its container. If it was never started, its first files are written, so that its files can be read and jobs can run.
-    async fn ensure_initial_files_written(
+    pub(super) async fn ensure_initial_files_written(
         &self,
         name: &NodeName,
         operation: &str,

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::oneshot;
 
+use super::attendant::Attendant;
 use super::kept_container::KeptContainer;
 use super::tunnel::TunnelListener;
 use crate::model::NodeName;
@@ -42,6 +43,8 @@ pub(super) struct NodeEntry {
     pub(super) kept: Option<Arc<KeptContainer>>,
     /// The container is marked to be kept at its start, and may not have read the mark yet.
     pub(super) is_marked: bool,
+    pub(super) attendant: Option<Arc<Attendant>>,
+    pub(super) has_shell_files: bool,
 }
 
 #[derive(Debug, Default)]
@@ -94,10 +97,20 @@ impl NodeTable {
         self.kept_container(name).filter(|kept| kept.exit_code().is_some())
     }
 
+    /// What controls the node's server, if its container has had a shell since its start.
+    pub(super) fn attendant(&self, name: &NodeName) -> Option<Arc<Attendant>> {
+        self.with_entry(name, |entry| {
+            entry.attendant.take_if(|attendant| attendant.is_gone());
+            entry.attendant.clone()
+        })?
+    }
+
     pub(super) fn insert(&self, name: &NodeName, node: ContainerNode, first_files: Option<Vec<NodeFile>>) {
         let mut inner = lock_ignoring_poison(&self.0);
         inner.ports.reclaim(node.port);
-        inner.nodes.insert(name.clone(), NodeEntry { node, first_files, kept: None, is_marked: false });
+        let entry =
+            NodeEntry { node, first_files, kept: None, is_marked: false, attendant: None, has_shell_files: false };
+        inner.nodes.insert(name.clone(), entry);
     }
 
     pub(super) fn remove(&self, name: &NodeName) -> Option<ContainerNode> {

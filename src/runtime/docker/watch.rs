@@ -170,7 +170,11 @@ impl EngineWatch {
             (Some(tunnel), NodeState::Exited(_)) => tunnel.set_target_address(None),
             _ => {}
         }
-        self.events.send_state(name, state).await;
+        // A container that has had a shell runs with or without its server.
+        let attendant = self.nodes.attendant(name).filter(|_| state == NodeState::Running);
+        if let Some(state) = attendant.map_or(Some(state), |attendant| attendant.state()) {
+            self.events.send_state(name, state).await;
+        }
     }
 
     /// The time on the engine's clock and the states of all nodes, after the event stream broke.

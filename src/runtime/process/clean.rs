@@ -108,7 +108,7 @@ pub fn remove_lab_dir(lab: &Path) -> Result<()> {
     if LabFile::read(lab).is_none() {
         return Err(runtime_error(what, "it has no lab.json of ours"));
     }
-    for data in data_dirs(lab) {
+    for data in data_dirs(lab).into_iter().chain(tree::working_dirs_below(lab)) {
         tree::quit_to_release_resources(&data);
         if !tree::try_kill_all(&data, KILL_TIMEOUT) {
             return Err(runtime_error(what, format!("processes in {} are still there", data.display())));

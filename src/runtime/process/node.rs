@@ -12,10 +12,12 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use tokio::io::AsyncReadExt;
 use tokio::process::{Child, ChildStderr, Command};
-use tokio::sync::watch;
+use tokio::sync::{OnceCell, watch};
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
-use super::directories::{NodeDirs, create_private_dir, remove_tree, replace_dir};
+use super::directories::{NodeDirs, create_private_dir, ignore_not_found, remove_tree, replace_dir};
 use super::job;
 use super::log::LineSplitter;
 use super::tree::{self, Process};
@@ -23,7 +25,7 @@ use super::{Machine, ProcessErrorContext, ProcessRuntime, run_blocking, runtime_
 use crate::model::NodeName;
 use crate::model::nodes::sample::NodeState;
 use crate::runtime::events::EventSender;
-use crate::runtime::{JobOutput, NodeJob, Result, RuntimeEvent, lock_ignoring_poison, ports};
+use crate::runtime::{JobOutput, NodeJob, Result, RuntimeEvent, SHELL_PASSFILE, lock_ignoring_poison, ports};
 
 /// Time for SIGKILL, SIGSTOP and SIGCONT to take effect on a busy machine.
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,25 +43,31 @@ pub struct ProcessNode {
     pub name: NodeName,
     pub dirs: NodeDirs,
     pub(super) machine: Arc<Machine>,
-    events: EventSender,
+    pub(super) events: EventSender,
     port: AtomicU16,
     frozen: AtomicBool,
     server: Mutex<Option<Postmaster>>,
     /// Locked by what needs the node without a server: start, run, destroy.
-    gate: tokio::sync::Mutex<()>,
+    pub(super) gate: tokio::sync::Mutex<()>,
     /// Locked while the node is being killed; whether the last kill succeeded.
     killed: tokio::sync::Mutex<bool>,
+    /// Set once the node has had a shell.
+    pub(super) has_shell: OnceCell<()>,
+    /// The tasks of its shells.
+    pub(super) shells: TaskTracker,
+    /// Cancelled when the node is destroyed: that ends its shells.
+    pub(super) removed: CancellationToken,
 }
 
 /// A postmaster that was started. `state` is `Exited` once its end was noticed and reported.
 #[derive(Clone, Debug)]
-struct Postmaster {
-    process: Process,
+pub(super) struct Postmaster {
+    pub(super) process: Process,
     state: watch::Receiver<NodeState>,
 }
 
 impl Postmaster {
-    async fn exits_within(mut self, limit: Duration) -> bool {
+    pub(super) async fn exits_within(mut self, limit: Duration) -> bool {
         matches!(timeout(limit, self.state.wait_for(|state| *state != NodeState::Running)).await, Ok(Ok(_)))
     }
 }
@@ -77,6 +85,9 @@ impl ProcessNode {
             server: Mutex::default(),
             gate: tokio::sync::Mutex::default(),
             killed: tokio::sync::Mutex::default(),
+            has_shell: OnceCell::new(),
+            shells: TaskTracker::new(),
+            removed: CancellationToken::new(),
         }
     }
 
@@ -91,7 +102,7 @@ impl ProcessNode {
         (file.as_os_str().len() < SOCKET_PATH_BYTES).then_some(file)
     }
 
-    fn running_postmaster(&self) -> Option<Postmaster> {
+    pub(super) fn running_postmaster(&self) -> Option<Postmaster> {
         lock_ignoring_poison(&self.server).clone().filter(|server| *server.state.borrow() == NodeState::Running)
     }
 
@@ -109,22 +120,32 @@ impl ProcessNode {
     /// Starts the server; succeeds if it already runs.
     pub async fn start(&self) -> Result<()> {
         let _idle = self.gate.lock().await;
+        self.adopt_running_server().await;
         if self.is_up() {
             return Ok(());
         }
         self.clear_orphans_and_stale_lock().await?;
         let what = format!("start {}", self.name);
         let (mut child, process) = self.spawn_server_with_port_retry(&what).await?;
-        let (state_sender, state) = watch::channel(NodeState::Running);
-        *lock_ignoring_poison(&self.server) = Some(Postmaster { process, state });
-        self.frozen.store(false, Ordering::Relaxed);
-        self.events.send_state(&self.name, NodeState::Running).await;
+        let state_sender = self.record_running_server(process).await;
         if let Some(stderr) = child.stderr.take() {
-            let log = File::create(self.dirs.root.join("log")).failed(&what)?;
+            // Always a new file: a shell may have put a link in its place.
+            let path = self.dirs.root.join("log");
+            let log =
+                ignore_not_found(std::fs::remove_file(&path)).and_then(|()| File::create_new(&path)).failed(&what)?;
             tokio::spawn(forward_server_log(stderr, log, self.name.clone(), self.events.clone()));
         }
         tokio::spawn(wait_and_report_exit(child, state_sender, self.name.clone(), self.events.clone()));
         Ok(())
+    }
+
+    /// Reports that this server runs. Its end is to be sent to the returned channel.
+    pub(super) async fn record_running_server(&self, process: Process) -> watch::Sender<NodeState> {
+        let (sender, state) = watch::channel(NodeState::Running);
+        *lock_ignoring_poison(&self.server) = Some(Postmaster { process, state });
+        self.frozen.store(false, Ordering::Relaxed);
+        self.events.send_state(&self.name, NodeState::Running).await;
+        sender
     }
 
     /// Starts the server program, on another port if its own was taken just before it listened.
@@ -160,6 +181,10 @@ impl ProcessNode {
 
     /// A server whose postmaster was killed from outside may have left child processes, and a lock file that blocks the next start.
     async fn clear_orphans_and_stale_lock(&self) -> Result<()> {
+        // It may have been removed in a shell.
+        if self.has_shell.initialized() && !self.dirs.data.exists() {
+            create_private_dir(&self.dirs.data, &self.machine.account).failed("create the data directory")?;
+        }
         let clear = |data: &Path| {
             let gone = tree::try_kill_all(data, SIGNAL_TIMEOUT);
             if gone {
@@ -192,6 +217,10 @@ impl ProcessNode {
         let old = self.port.swap(new, Ordering::Relaxed);
         lock_ignoring_poison(&self.machine.ports).release(old);
         self.events.send(RuntimeEvent::Moved(self.name.clone(), old, new)).await;
+        if self.has_shell.initialized() {
+            let [_, variables] = self.shell_files();
+            self.write_files(&[variables]).await?;
+        }
         Ok(())
     }
 
@@ -202,12 +231,16 @@ impl ProcessNode {
         let mut command =
             self.machine.postgres_command(&self.dirs.data, &[&port, "listen_addresses=127.0.0.1", &sockets]);
         command.stdout(Stdio::null()).stderr(Stdio::piped());
+        // Defaults of the server's own connections: one without a port must not reach the user's PostgreSQL at 5432.
+        command.env("PGPORT", self.address().port().to_string());
+        command.env("PGPASSFILE", self.dirs.private.join(SHELL_PASSFILE));
         // Dropping the handle doesn't kill the server: the runtime's `Drop` decides, and a kept lab keeps running.
         Command::from(command).kill_on_drop(false).spawn()
     }
 
     /// Fast shutdown; succeeds if no server runs.
     pub async fn stop(&self, limit: Duration) -> Result<()> {
+        self.notice_server_started_by_hand().await;
         let Some(server) = self.running_postmaster() else { return Ok(()) };
         let what = format!("stop {}", self.name);
         if self.frozen.load(Ordering::Relaxed) {
@@ -236,7 +269,11 @@ impl ProcessNode {
         let (server, what) = (self.running_postmaster(), format!("kill {}", self.name));
         let gone = self.with_data_dir(&what, |data| tree::try_kill_all(data, SIGNAL_TIMEOUT)).await?;
         let noticed = match server {
-            Some(server) => server.exits_within(SIGNAL_TIMEOUT).await,
+            Some(server) => {
+                // Its data directory may have been removed or renamed in a shell.
+                server.process.try_signal(Signal::KILL);
+                server.exits_within(SIGNAL_TIMEOUT).await
+            }
             None => true,
         };
         self.frozen.store(false, Ordering::Relaxed);
@@ -279,6 +316,7 @@ impl ProcessNode {
     /// Runs a program while no server runs.
     pub async fn run(&self, job: &NodeJob) -> Result<JobOutput> {
         let _idle = self.gate.lock().await;
+        self.adopt_running_server().await;
         if self.is_up() {
             let error = runtime_error(format!("run {} on {}", job.program, self.name), "the server is running");
             return Err(error.with_hint(format!("stop {}", self.name)));
@@ -323,8 +361,11 @@ impl ProcessNode {
         run_blocking(&what, replace).await?.failed(what)
     }
 
-    /// Kills the server or job and waits until nothing uses the directories. The guard keeps it so.
+    /// Ends the shells, kills the server or job, and waits until nothing uses the directories. The guard keeps it so.
     pub async fn kill_and_lock(&self) -> Result<tokio::sync::MutexGuard<'_, ()>> {
+        self.removed.cancel();
+        self.shells.close();
+        self.shells.wait().await;
         self.with_data_dir("end the server", tree::quit_to_release_resources).await?;
         self.kill().await?;
         let guard = self.gate.lock().await;

@@ -16,7 +16,9 @@ impl Nodes for ProcessRuntime {
     }
 
     async fn is_up(&self, node: &NodeName) -> Result<bool> {
-        Ok(self.node(node)?.is_up())
+        let node = self.node(node)?;
+        node.notice_server_started_by_hand().await;
+        Ok(node.is_up())
     }
 
     async fn control_address(&self, node: &NodeName) -> Result<SocketAddr> {

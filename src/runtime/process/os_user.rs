@@ -77,11 +77,18 @@ impl OsUser {
 
     /// A command that runs as the account, in its own process group, with a plain environment and no input.
     pub fn command(&self, program: &Path, work_dir: &Path) -> Command {
+        let mut command = self.command_without_group(program, work_dir);
+        command.process_group(0);
+        command
+    }
+
+    /// The same for a program that gets a session of its own, which the leader of a group can't.
+    pub fn command_without_group(&self, program: &Path, work_dir: &Path) -> Command {
         let mut command = Command::new(program);
         command.env_clear().env("LC_ALL", "C").env("HOME", work_dir);
         command.envs(INHERITED_VARS.into_iter().filter_map(|name| Some((name, env::var_os(name)?))));
         command.envs(program.parent().map(programs::library_path_env).unwrap_or_default());
-        command.current_dir(work_dir).stdin(Stdio::null()).process_group(0);
+        command.current_dir(work_dir).stdin(Stdio::null());
         if self.drops_privileges {
             command.gid(self.gid).uid(self.uid);
         }

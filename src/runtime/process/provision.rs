@@ -11,8 +11,8 @@ use super::{ProcessErrorContext, ProcessRuntime, clean, copy, run_blocking, runt
 use crate::model::NodeName;
 use crate::runtime::provision::is_server_error_exit_code;
 use crate::runtime::{
-    DataOrigin, JobOutput, NodeFile, NodeJob, NodePath, Power, ProgressSender, Provision, Result, TemplateSpec,
-    lock_ignoring_poison,
+    DataOrigin, JobOutput, NodeFile, NodeJob, NodePath, Power, ProgressSender, Provision, Result, Shell, ShellSpec,
+    TemplateSpec, lock_ignoring_poison,
 };
 
 /// This many destroyed nodes stay until the end of the lab, because deleting files slows down creating new ones for minutes.
@@ -65,6 +65,10 @@ impl Provision for ProcessRuntime {
 
     async fn has_server_exited_with_error(&self, node: &NodeName) -> Result<bool> {
         Ok(self.node(node)?.exit_code().is_some_and(is_server_error_exit_code))
+    }
+
+    async fn open_shell(&self, node: &NodeName, spec: &ShellSpec) -> Result<Shell> {
+        self.node(node)?.open_shell(spec).await
     }
 
     async fn destroy(&self, node: &NodeName) -> Result<()> {

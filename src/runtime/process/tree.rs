@@ -12,7 +12,7 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
 use crate::runtime::dir_entry_paths;
 use crate::runtime::owner::ProcStat;
@@ -36,6 +36,11 @@ impl Process {
         } else {
             list_processes_from_ps().into_iter().find(|one| one.pid == pid)
         }
+    }
+
+    /// Whether this same process still runs.
+    pub fn is_alive(&self) -> bool {
+        Self::with_id(self.pid).is_some_and(|now| now.stat.start == self.stat.start)
     }
 
     fn is_stopped(&self) -> bool {
@@ -82,6 +87,19 @@ pub fn processes_in_data_dir(data_dir: &Path) -> Vec<Process> {
     let mut tree: Vec<Process> = all.into_iter().filter(|one| inside.contains(&one.pid)).collect();
     tree.sort_by_key(|one| (inside.contains(&one.stat.parent), one.pid));
     tree
+}
+
+/// The postmaster that the lock file names, if it runs in this directory and listens.
+pub fn listening_postmaster(data_dir: &Path) -> Option<Process> {
+    let lock = read_postmaster_pid(data_dir).filter(|lock| lock.listens)?;
+    Process::with_id(lock.pid).filter(|one| is_postgres_program(&one.stat.name) && has_working_dir(one.pid, data_dir))
+}
+
+/// The working directories of PostgreSQL's programs below this one: in a shell a data directory may be renamed, or a second one made.
+pub fn working_dirs_below(dir: &Path) -> BTreeSet<PathBuf> {
+    let programs = list_processes_from_proc().into_iter().filter(|one| is_postgres_program(&one.stat.name));
+    let dirs = programs.filter_map(|one| fs::read_link(format!("/proc/{}/cwd", one.pid)).ok());
+    dirs.filter(|working| working.starts_with(dir)).collect()
 }
 
 /// Only PostgreSQL's own programs count: a user's shell may be in a data directory too.
@@ -299,7 +317,8 @@ fn has_row_with_cells(table: &str, cells: &[(usize, &str)]) -> bool {
 /// start. Call it only when no process works there.
 pub fn clear_stale_lock(data_dir: &Path) {
     let Some(lock) = read_postmaster_pid(data_dir) else { return };
-    if Process::with_id(lock.pid).is_some()
+    // A killed server that its parent hasn't waited for counts, too.
+    if Pid::from_raw(lock.pid).is_some_and(|pid| test_kill_process(pid) != Err(rustix::io::Errno::SRCH))
         && processes_in_data_dir(data_dir).is_empty()
         && let Err(error) = fs::remove_file(data_dir.join("postmaster.pid"))
     {

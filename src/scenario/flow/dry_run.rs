@@ -220,6 +220,10 @@ impl DryRun {
                 self.knows_primary &= self.lab.groups.iter().all(|group| group.primary.as_ref() != Some(&node));
                 self.modify_node(&node, |node| node.sample = None);
             }
+            Action::Shell { node, .. } => {
+                self.mark_primary_unknown();
+                self.mark_node_unknown(&node);
+            }
             Action::Replay { node, pause } => self.assume_replay_paused(&node, pause),
             _ => {}
         }

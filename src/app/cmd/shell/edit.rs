@@ -1,0 +1,98 @@
+//! Edits a node's file with the user's own editor, on a copy: an image may have no editor.
+
+use std::path::Path;
+
+use color_eyre::eyre::{Result, WrapErr as _, bail};
+use tokio::process::Command;
+
+use crate::app::socket::ShellRequest;
+use crate::app::socket_client::open_shell;
+use crate::cli::UsageError;
+use crate::model::{NodeName, escape_control_chars};
+use crate::runtime::install::find_in_path;
+use crate::runtime::{ShellInput, ShellOutput};
+
+/// Prints file `$1`; nothing if it can be created. A relative path starts at the data directory.
+const READ: &str = r#"case $1 in /*) ;; *) cd "$PGDATA" || exit ;; esac
+if [ -e "$1" ]; then cat -- "$1"; else ls -d -- "$(dirname -- "$1")/" >/dev/null; fi"#;
+/// Writes standard input to file `$1`, but only if all its `$2` bytes have arrived.
+const WRITE: &str = r#"case $1 in /*) ;; *) cd "$PGDATA" || exit ;; esac
+new=$HOME/.edit.$$; trap 'rm -f "$new"' EXIT
+cat >"$new" && [ $(wc -c <"$new") = "$2" ] && cat "$new" >"$1""#;
+
+pub(super) struct Editor {
+    pub lab: Option<String>,
+    node: NodeName,
+    /// Marks the requests of the shell's command `edit`. It is random, so that no file or query result in the output is taken for one.
+    token: String,
+}
+
+impl Editor {
+    pub fn new(lab: Option<String>, node: NodeName) -> Self {
+        Self { lab, node, token: format!("replab-edit-{:016x}", fastrand::u64(..)) }
+    }
+
+    /// The variable that `edit` needs.
+    pub fn variable(&self) -> (String, String) {
+        ("REPLAB_EDIT".to_owned(), self.token.clone())
+    }
+
+    /// The output before a request of `edit`, and the file that it names.
+    pub fn find_request<'a>(&self, output: &'a [u8]) -> Option<(&'a [u8], String)> {
+        let start = format!("\x1b]{};", self.token).into_bytes();
+        let at = output.windows(start.len()).position(|window| window == start)?;
+        let file = output[at + start.len()..].split(|byte| *byte == b'\x07').next()?;
+        Some((&output[..at], String::from_utf8_lossy(file).into_owned()))
+    }
+
+    /// Runs the editor on a copy of the file, and writes that back if it has changed.
+    pub async fn edit(&self, file: &str) -> Result<()> {
+        let before = self.run_on_node(READ, file, Vec::new()).await?;
+        let dir = tempfile::Builder::new().prefix("replab-edit-").tempdir()?;
+        std::fs::set_permissions(dir.path(), std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
+        let copy = dir.path().join(Path::new(file).file_name().unwrap_or("file".as_ref()));
+        std::fs::write(&copy, &before)?;
+        // As git does: the variable may have arguments.
+        let editor = choose_editor()?;
+        let status = Command::new("sh").args(["-c", &format!("{editor} \"$1\""), "sh"]).arg(&copy).status().await?;
+        if !status.success() {
+            bail!(UsageError(format!("{} failed ({status}); the file is unchanged", escape_control_chars(&editor))));
+        }
+        let after = std::fs::read(&copy)?;
+        if after == before {
+            return Ok(());
+        }
+        let written = self.run_on_node(WRITE, file, after).await.map(drop);
+        written.wrap_err_with(|| format!("your version is kept in {}", dir.keep().display()))
+    }
+
+    /// Runs a script with the file and the length of its input as arguments. Returns its output.
+    async fn run_on_node(&self, script: &str, file: &str, stdin: Vec<u8>) -> Result<Vec<u8>> {
+        let argv = ["sh", "-c", script, "sh", file, &stdin.len().to_string()].map(str::to_owned).to_vec();
+        let request = ShellRequest { node: self.node.clone(), argv, env: Vec::new(), terminal: None };
+        let mut shell = open_shell(self.lab.as_deref(), request).await?;
+        for input in [ShellInput::Stdin(stdin), ShellInput::End] {
+            drop(shell.input.send(input).await);
+        }
+        let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+        loop {
+            match shell.next_output().await {
+                ShellOutput::Stdout(bytes) => stdout.extend(bytes),
+                ShellOutput::Stderr(bytes) => stderr.extend(bytes),
+                ShellOutput::Exit(0) => return Ok(stdout),
+                ShellOutput::Exit(_) => {
+                    let why =
+                        format!("can't edit {file} on {}: {}", self.node, String::from_utf8_lossy(&stderr).trim());
+                    bail!(UsageError(escape_control_chars(&why)));
+                }
+                ShellOutput::Lost(why) => bail!(escape_control_chars(&why)),
+            }
+        }
+    }
+}
+
+fn choose_editor() -> Result<String, UsageError> {
+    let named = ["VISUAL", "EDITOR"].into_iter().filter_map(|name| std::env::var(name).ok()).find(|v| !v.is_empty());
+    let installed = || ["nano", "vi"].into_iter().find(|editor| find_in_path(editor).is_some()).map(str::to_owned);
+    named.or_else(installed).ok_or_else(|| UsageError("neither nano nor vi is installed: set EDITOR".to_owned()))
+}

@@ -1,0 +1,88 @@
+//! A shell through the control socket. The lab runs it; after the request both sides send its streams as JSON lines.
+//! They never become messages, so neither a recording nor a viewer gets them.
+
+use std::io;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncWriteExt as _};
+use tokio::net::unix::OwnedWriteHalf;
+use tokio::sync::mpsc;
+
+use super::{PendingRequest, Reply, SocketResponse, json_line};
+use crate::drive::{self, Context};
+use crate::model::commands::{ShellCommand, admit};
+use crate::model::{Lab, NodeName};
+use crate::runtime::{Runtime, Shell, ShellOutput, ShellSpec};
+
+/// Asks for a shell on a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShellRequest {
+    pub node: NodeName,
+    /// The program and its arguments; if empty, a shell that reads commands.
+    #[serde(default)]
+    pub argv: Vec<String>,
+    /// More variables, such as `TERM`.
+    #[serde(default)]
+    pub env: Vec<(String, String)>,
+    /// The columns and rows of the client's terminal; None for pipes.
+    #[serde(default)]
+    pub terminal: Option<(u16, u16)>,
+}
+
+/// Opens the shell if the command `shell` could run on that node now. It goes to `opened`; the answer has its banner, or the error.
+pub fn open_requested_shell<R: Runtime>(
+    lab: &Lab,
+    context: &Arc<Context<R>>,
+    ShellRequest { node, argv, env, terminal }: ShellRequest,
+    opened: mpsc::Sender<Shell>,
+    request: PendingRequest,
+) {
+    let group = lab.iter().find(|group| group.node(&node).is_some()).unwrap_or_else(|| lab.first_group());
+    let command = ShellCommand::Run { node: node.clone(), script: "sh".to_owned() }.into();
+    if let Err(why) = admit::admit_by_latest_samples(group, &command) {
+        return request.answer(Reply::failed(why));
+    }
+    let context = Arc::clone(context);
+    let banner = if argv.is_empty() && terminal.is_some() { drive::shell_banner(&context, &node) } else { Vec::new() };
+    tokio::spawn(async move {
+        let spec = ShellSpec { argv, env, terminal, ..ShellSpec::default() };
+        match drive::open_shell(&context, &node, spec).await {
+            Ok(shell) => {
+                drop(opened.send(shell).await);
+                request.answer(Reply { journal: banner, ..Reply::empty_success() });
+            }
+            Err(why) => request.answer(Reply::failed(why.to_string())),
+        }
+    });
+}
+
+/// Copies both directions until the shell ends or the client leaves.
+pub(super) async fn relay_shell(
+    Shell { input, mut output }: Shell,
+    from_client: impl AsyncBufRead + Unpin,
+    mut to_client: OwnedWriteHalf,
+) -> io::Result<()> {
+    let feed = async {
+        let mut lines = from_client.lines();
+        while let Some(line) = lines.next_line().await? {
+            // A shell that takes no more input may still have output.
+            drop(input.send(serde_json::from_str(&line)?).await);
+        }
+        io::Result::Ok(())
+    };
+    let forward = async {
+        while let Some(next) = output.recv().await {
+            let is_last = matches!(next, ShellOutput::Exit(_) | ShellOutput::Lost(_));
+            to_client.write_all(json_line(&SocketResponse::Shell(next)).as_bytes()).await?;
+            if is_last {
+                break;
+            }
+        }
+        io::Result::Ok(())
+    };
+    tokio::select! {
+        ended = feed => ended,
+        ended = forward => ended,
+    }
+}

@@ -1,0 +1,94 @@
+//! Shells on nodes: their links to the other nodes, their passwords, their banner, and the command `shell`.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use crate::drive::{ActionResult, Context, Failure, Operation, Result, link};
+use crate::model::basics::text::escape_each_line;
+use crate::model::lab::messages::OpOutput;
+use crate::model::{ExactStep, NodeName};
+use crate::pg::conf;
+use crate::pg::sql::{CONTROL_ROLE, DATABASE, REPL_ROLE};
+use crate::runtime::{Nodes, Runtime, Shell, ShellInput, ShellOutput, ShellSpec};
+
+const SCRIPT_TIMEOUT: Duration = Duration::from_mins(2);
+/// Only the end of a script's output is kept, and only its last lines reach the journal.
+const OUTPUT_BYTES: usize = 4 * 1024;
+const JOURNAL_LINES: usize = 4;
+
+/// Starts a shell on a node, with the superuser's login and a link to every other node added to `spec`.
+pub async fn open_shell(lab: &Context<impl Runtime>, node: &NodeName, mut spec: ShellSpec) -> Result<Shell> {
+    spec.env.extend([("PGUSER", CONTROL_ROLE), ("PGDATABASE", DATABASE)].map(|(n, v)| (n.to_owned(), v.to_owned())));
+    for other in lab.node_names().iter().filter(|other| *other != node) {
+        let (to, name) = (link::open_link_for_shell(lab, node, other).await?, other.as_str().to_ascii_uppercase());
+        spec.env.extend([(format!("{name}_HOST"), to.host), (format!("{name}_PORT"), to.port.to_string())]);
+    }
+    spec.first_files.push(conf::shell_passfile(&lab.passwords));
+    Ok(lab.runtime.open_shell(node, &spec).await?)
+}
+
+/// The lines that an interactive shell begins with.
+pub fn shell_banner(lab: &Context<impl Nodes>, node: &NodeName) -> Vec<String> {
+    let is_local = lab.runtime.engine_cli_and_name_prefix().is_none();
+    let place = if is_local { "on your own machine: rm removes real files" } else { "in its container" };
+    let mut lines = vec![
+        format!("A shell for {node}, {place}. exit leaves."),
+        "psql and pg_ctl act on this node. edit $PGDATA/FILE opens your editor.".to_owned(),
+    ];
+    let others: Vec<NodeName> = lab.node_names().into_iter().filter(|other| other != node).collect();
+    if let Some((first, rest)) = others.split_first() {
+        let name = first.as_str().to_ascii_uppercase();
+        let more = match rest {
+            [] => String::new(),
+            [one] => format!(" (likewise {one})"),
+            [one, ..] => format!(" (likewise {one} and the others)"),
+        };
+        let faults = if lab.no_relay_reason().is_some() { "" } else { "; link faults apply" };
+        lines.push(format!("To reach {first}{more}: -h ${name}_HOST -p ${name}_PORT{faults}."));
+    }
+    lines.push(format!("Roles {CONTROL_ROLE} (superuser, default) and {REPL_ROLE}: passwords are in ~/.pgpass."));
+    lines
+}
+
+/// Runs one line of `sh` to its end. Fails unless its exit code is 0.
+pub async fn run_script(op: &Operation<impl Runtime>, node: &NodeName, script: &str) -> ActionResult {
+    let argv = ["sh", "-c", script].map(str::to_owned).to_vec();
+    op.steps.push(ExactStep::Program { node: node.clone(), argv: argv.clone() });
+    let mut shell = open_shell(&op.lab, node, ShellSpec { argv, ..ShellSpec::default() }).await?;
+    drop(shell.input.send(ShellInput::End).await);
+    let mut tail = Vec::new();
+    let ended = timeout(SCRIPT_TIMEOUT, read_until_exit(&mut shell, &mut tail)).await;
+    drop(shell);
+    let printed = summarize_output(&op.lab, &tail);
+    let why = match ended {
+        Ok(Ok(0)) => return Ok(OpOutput::Printed(printed)),
+        Ok(Ok(code)) => format!("exit code {code}"),
+        Ok(Err(why)) => why,
+        Err(_) => format!("not done after {} s", SCRIPT_TIMEOUT.as_secs()),
+    };
+    Err(Failure(if printed.is_empty() { why } else { format!("{why}: {printed}") }))
+}
+
+async fn read_until_exit(shell: &mut Shell, tail: &mut Vec<u8>) -> Result<u8, String> {
+    loop {
+        match shell.output.recv().await {
+            Some(ShellOutput::Stdout(bytes) | ShellOutput::Stderr(bytes)) => {
+                tail.extend(bytes);
+                tail.drain(..tail.len().saturating_sub(OUTPUT_BYTES));
+            }
+            Some(ShellOutput::Exit(code)) => return Ok(code),
+            Some(ShellOutput::Lost(why)) => return Err(why),
+            None => return Err("the shell has ended".to_owned()),
+        }
+    }
+}
+
+/// The last lines as one, without the lab's passwords: it is recorded.
+fn summarize_output(lab: &Context<impl Nodes>, tail: &[u8]) -> String {
+    let text = String::from_utf8_lossy(tail).into_owned();
+    let text = lab.secrets().iter().fold(text, |text, secret| text.replace(secret.reveal(), "(password)"));
+    let lines = escape_each_line(&text);
+    let lines: Vec<&str> = lines.iter().map(|line| line.trim()).filter(|line| !line.is_empty()).collect();
+    lines[lines.len().saturating_sub(JOURNAL_LINES)..].join(" / ")
+}

@@ -1,0 +1,63 @@
+//! `shell`: one line of `sh` on a node, with the rights of its server.
+
+use crate::model::commands::action::Action;
+use crate::model::commands::checks::{require_node, require_not_rejoining};
+use crate::model::commands::facts::{CommandFacts, NodeScope};
+use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::model::commands::syntax::spellings;
+use crate::model::commands::{Command, CommandOrigin};
+use crate::model::lab::journal::Tone;
+use crate::model::lab::messages::OpOutput;
+use crate::model::{Model, ModelMut, NodeName};
+
+/// A command for a node's shell.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ShellCommand {
+    Run { node: NodeName, script: String },
+}
+
+spellings! {
+    ShellCommand;
+    "shell" "NODE SCRIPT" "run one line of sh on a node, as in `replab shell`; it fails unless its exit code is 0":
+        [node (script..)] => Run { node, script };
+}
+
+impl ShellCommand {
+    pub(super) fn facts(&self) -> CommandFacts {
+        let Self::Run { node, .. } = self;
+        CommandFacts { needs_engine: true, observed_on: NodeScope::AllNodes, ..CommandFacts::naming_nodes(&[node]) }
+    }
+
+    /// Whether a text of the journal is such a command or its output.
+    pub fn is_shown_in(text: &str) -> bool {
+        text.starts_with("shell ") || text.contains("`shell ")
+    }
+}
+
+impl Command {
+    /// The line of `sh` that it runs.
+    pub fn shell_script(&self) -> Option<&str> {
+        if let Self::Shell(ShellCommand::Run { script, .. }) = self.split_group().1 { Some(script) } else { None }
+    }
+}
+
+impl CommandHandler for ShellCommand {
+    fn validate(&self, model: Model) -> ValidationResult {
+        let Self::Run { node, .. } = self;
+        require_node(model, node)?;
+        require_not_rejoining(model, node)
+    }
+
+    fn start(&self, _: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
+        let Self::Run { node, script } = self.clone();
+        Ok(Started::Work(Action::Shell { node, script }))
+    }
+
+    fn describe_completion(&self, _: Model, ended: &Completed<'_>) -> (Tone, String) {
+        let Self::Run { node, .. } = self;
+        match ended.outcome {
+            OpOutput::Printed(text) if !text.is_empty() => (Tone::Plain, format!("shell on {node}: {text}")),
+            _ => (Tone::Plain, format!("shell on {node}: done")),
+        }
+    }
+}

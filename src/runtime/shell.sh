@@ -1,0 +1,94 @@
+# Starts a shell on a replab node. Under the names pg_ctl and postgres it runs those programs, and gives the node's server its
+# address and its log: the files of a data directory may be copies of another node's.
+. "$private/.shell.env"
+log=$private/server.log
+
+# The path of one of PostgreSQL's own programs.
+real() {
+  PATH=$programs:${PATH#*"$private/.bin:"} command -v "$1"
+}
+
+run_pg_ctl() {
+  starts=
+  for word; do
+    case $word in start | restart) starts=1 ;; esac
+  done
+  [ -n "$starts" ] || exec "$(real pg_ctl)" "$@"
+  : >>"$log"
+  before=$(wc -c <"$log")
+  REPLAB_DETACHED=1 "$(real pg_ctl)" -p "$private/.bin/postgres" "$@" && exit
+  code=$?
+  tail -c "+$((before + 1))" "$log" | grep -v 'the database system is starting up' | tail -n 8 >&2
+  exit "$code"
+}
+
+run_postgres() {
+  dir=$PGDATA previous=
+  for word; do
+    case $word in -D?*) dir=${word#-D} ;; esac
+    [ "$previous" != -D ] || dir=$word
+    previous=$word
+  done
+  case ${1-} in --single | --boot | --check | --describe-config | --help | '-?' | --version | -V | -C) dir= ;; esac
+  [ "$dir" -ef "$data" ] || exec "$(real postgres)" "$@"
+  # The server's own connections get the same defaults as when the lab starts it.
+  unset PGHOST PGUSER PGDATABASE
+  export LC_ALL=C PGPORT="$port"
+  set -- "$(real postgres)" "$@" -c "port=$port" -c "listen_addresses=$listen" -c "unix_socket_directories=$sockets"
+  # Without `pg_ctl -l` the log goes to the lab alone, because the server outlives the terminal.
+  if [ -n "${REPLAB_DETACHED-}" ] && [ ! -f /dev/stdout ]; then
+    exec "$@" >>"$log" 2>&1
+  fi
+  pipe=$private/.log.$$
+  rm -f "$pipe" && mkfifo "$pipe" || exit
+  (trap '' HUP INT QUIT && tee -a "$log" <"$pipe" >&2 &)
+  exec >"$pipe" 2>&1
+  rm -f "$pipe"
+  exec "$@"
+}
+
+# The superuser has the name of the lab's schema, so by default its new tables would go there.
+run_psql() {
+  PGOPTIONS="-c search_path=public,replab ${PGOPTIONS-}" exec "$(real psql)" "$@"
+}
+
+# `replab shell` sees this request in the output, runs the user's editor on a copy of the file, and answers.
+run_edit() {
+  if [ $# != 1 ] || [ -z "${REPLAB_EDIT-}" ] || [ ! -t 0 ] || [ ! -t 1 ]; then
+    echo 'usage: edit FILE, in the terminal of replab shell' >&2
+    exit 2
+  fi
+  case $1 in /*) file=$1 ;; *) file=$PWD/$1 ;; esac
+  trap 'stty echo' EXIT
+  stty -echo
+  printf '\033]%s;%s\007' "$REPLAB_EDIT" "$file"
+  read -r answer
+  [ "$answer" != ok ] || exit 0
+  printf 'edit: %s\n' "$answer" >&2
+  exit 1
+}
+
+case ${0##*/} in pg_ctl | postgres | psql | edit) "run_${0##*/}" "$@" ;; esac
+
+umask 077
+if [ ! -x "$private/.bin/edit" ]; then
+  mkdir -p "$private/.bin" && chmod 700 "$0" || exit 125
+  for name in pg_ctl postgres psql edit; do
+    ln -s ../.shell.sh "$private/.bin/$name" 2>/dev/null
+  done
+fi
+export HOME="$private" PATH="$private/.bin:$programs:$PATH" PGDATA="$data" PGHOST="$host" PGPORT="$port" PGPASSFILE="$private/.pgpass"
+# A separately initialised server (`add NAME fresh`) doesn't have the lab's database.
+[ ! -e "$private/superuser" ] || export PGDATABASE=postgres
+cd "$private" || exit 125
+if [ -t 0 ] && [ -n "${REPLAB_SIZE-}" ]; then
+  # An engine sets the size only after the start, and an image knows few kinds of terminals.
+  stty cols "${REPLAB_SIZE% *}" rows "${REPLAB_SIZE#* }"
+  tput longname >/dev/null 2>&1 || export TERM=xterm-256color
+  unset REPLAB_SIZE
+fi
+[ $# = 0 ] || exec "$@"
+[ -t 0 ] || exec sh
+export PS1="$node\$ " BASH_SILENCE_DEPRECATION_WARNING=1
+command -v bash >/dev/null && exec bash --norc -i
+exec sh -i

@@ -1,0 +1,247 @@
+//! `replab shell` and the command `shell`, on real servers: what is done by hand works, and the lab still controls the node.
+
+use std::collections::BTreeSet;
+use std::io::Write as _;
+use std::process::{Output, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+
+use crate::support::background::BackgroundLab;
+use crate::support::env::{Backend, TestEnv};
+use crate::support::terminal::{DEADLINE, Terminal};
+
+/// One test for each runtime. An attribute applies to the one with processes.
+macro_rules! on_both_runtimes {
+    ($($(#[$first:meta])? $name:ident;)*) => {$(
+        mod $name {
+            #[test]
+            $(#[$first])?
+            fn as_processes() {
+                super::TestEnv::on(super::Backend::Process).inspect(|env| super::$name(env));
+            }
+
+            #[test]
+            #[ignore = "long: the extended suite runs it"]
+            fn in_docker_18() {
+                super::TestEnv::on(super::Backend::Docker(18)).inspect(|env| super::$name(env));
+            }
+        }
+    )*};
+}
+
+on_both_runtimes! {
+    server_started_by_hand_obeys_the_lab;
+    terminal_has_job_control_and_outlives_the_server;
+    #[ignore = "long: the extended suite runs it"]
+    standby_failover_and_rewind_by_hand;
+    #[ignore = "long: the extended suite runs it"]
+    subscription_by_hand_goes_through_the_link;
+    #[ignore = "long: the extended suite runs it"]
+    clean_removes_servers_started_by_hand;
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).trim().to_owned()
+}
+
+fn try_sh(env: &TestEnv, node: &str, script: &str) -> Output {
+    env.replab(&["shell", node, "--", "sh", "-ec", script]).stdin(Stdio::null()).output().unwrap()
+}
+
+#[track_caller]
+fn succeeded(what: &str, output: &Output) -> String {
+    assert!(output.status.success(), "{what}: {}\n{}\n{}", output.status, text(&output.stdout), text(&output.stderr));
+    text(&output.stdout)
+}
+
+#[track_caller]
+fn sh(env: &TestEnv, node: &str, script: &str) -> String {
+    succeeded(script, &try_sh(env, node, script))
+}
+
+#[track_caller]
+fn until(what: &str, holds: impl Fn() -> bool) {
+    let end = Instant::now() + DEADLINE;
+    while !holds() {
+        assert!(Instant::now() < end, "timed out waiting for {what}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// Runs a command of the lab.
+#[track_caller]
+fn order(env: &TestEnv, command: &str) -> String {
+    succeeded(command, &env.replab(&["do", command]).output().unwrap())
+}
+
+#[track_caller]
+fn until_answer(env: &TestEnv, node: &str, sql: &str, answer: &str) {
+    until(&format!("{answer} from {sql}"), || {
+        text(&try_sh(env, node, &format!("psql -Atc \"{sql}\"")).stdout) == answer
+    });
+}
+
+fn server_started_by_hand_obeys_the_lab(env: &TestEnv) {
+    let mut lab = BackgroundLab::start(env, &["--standbys", "1"]);
+    assert_eq!(sh(env, "s1", "psql -Atc 'SHOW is_superuser' -c 'SHOW cluster_name'"), "on\ns1");
+    assert_eq!(sh(env, "s1", "psql -h $P_HOST -p $P_PORT -Atc 'SHOW cluster_name'"), "p");
+    let failed = try_sh(env, "s1", "echo out; echo err >&2; exit 7");
+    assert_eq!(
+        (failed.status.code(), text(&failed.stdout), text(&failed.stderr)),
+        (Some(7), "out".into(), "err".into())
+    );
+    let mut cat =
+        env.replab(&["shell", "p", "--", "cat"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    cat.stdin.take().unwrap().write_all(b"\x01\xff\n\0").unwrap();
+    assert_eq!(cat.wait_with_output().unwrap().stdout, b"\x01\xff\n\0");
+
+    // Neither a port in its files nor one on the command line moves the server.
+    let port = sh(env, "s1", "echo $PGPORT");
+    sh(env, "s1", "pg_ctl stop; echo 'port = 1' >>$PGDATA/postgresql.conf; pg_ctl -l own.log -o '-p 2' start");
+    assert_eq!(sh(env, "s1", "psql -Atc 'SHOW port'"), port);
+    assert!(sh(env, "s1", "cat own.log").contains("ready to accept read-only connections"));
+    until_answer(env, "p", "SELECT state FROM pg_stat_replication", "streaming");
+
+    let answers = || try_sh(env, "s1", "pg_isready -t 2").status.success();
+    order(env, "freeze s1");
+    assert!(!answers());
+    order(env, "thaw s1");
+    sh(env, "s1", "pg_ctl restart; pg_ctl reload; pg_controldata");
+    order(env, "kill s1");
+    assert!(!answers());
+    assert_eq!(try_sh(env, "s1", "pg_ctl status").status.code(), Some(3));
+
+    let refused = try_sh(env, "s1", "pg_ctl -o '-c no_such_setting=1' start");
+    assert!(!refused.status.success() && text(&refused.stderr).contains("no_such_setting"), "{refused:?}");
+    order(env, "start s1");
+    assert!(order(env, "shell s1 pg_ctl restart -s && echo again").contains("shell on s1: again"));
+    let failed = env.replab(&["do", "shell s1 cat ~/.pgpass; exit 3"]).output().unwrap();
+    assert!(text(&failed.stderr).contains("exit code 3: *:*:*:replab:(password)"), "{failed:?}");
+    order(env, "stop s1");
+    sh(env, "s1", "pg_ctl start");
+
+    lab.terminate(Signal::TERM);
+    env.assert_gone(&BTreeSet::from([lab.lab.clone()]));
+}
+
+fn terminal_has_job_control_and_outlives_the_server(env: &TestEnv) {
+    let recording = env.path().join("lab.replab");
+    let mut lab = BackgroundLab::start(env, &["--standbys", "1", "--record", recording.to_str().unwrap()]);
+    let editor = ("EDITOR", "sh -c 'echo \"# mine\" >>\"$0\"'");
+    let mut terminal = Terminal::start_anywhere(env, &[editor, ("VISUAL", "")], &["shell", "s1"], (80, 24));
+    terminal.until_text("-h $P_HOST -p $P_PORT");
+    terminal.until_text("s1$");
+    terminal.keys("stty size\r");
+    terminal.until_text("24 80");
+    terminal.resize(100, 30);
+    terminal.keys("until stty size | grep 30; do sleep 0.1; done\r");
+    terminal.until_text("30 100");
+    terminal.keys("sh -c 'echo job$((1+1)); exec sleep 600'\r");
+    terminal.until_text("job2");
+    terminal.keys("\x1a");
+    terminal.until_text("Stopped");
+    terminal.keys("kill -9 %1; pg_ctl stop\r");
+    terminal.until_text("server stopped");
+    terminal.keys("pg_ctl start\r");
+    terminal.until_text("server started");
+    order(env, "kill s1");
+    terminal.keys("clear; edit $PGDATA/pg_hba.conf && tail -n 1 $PGDATA/pg_hba.conf\r");
+    terminal.until_text("# mine");
+    terminal.keys("exit 5\r");
+    assert_eq!(terminal.exit(), 5);
+
+    succeeded(
+        "--edit",
+        &env.replab(&["shell", "s1", "--edit", "new.conf"]).envs([editor, ("VISUAL", "")]).output().unwrap(),
+    );
+    assert_eq!(sh(env, "s1", "cat $PGDATA/new.conf"), "# mine");
+
+    // A client that goes away takes its shell with it.
+    let terminal = Terminal::start_anywhere(
+        env,
+        &[],
+        &["shell", "p", "--", "sh", "-c", "echo $$ >pid; echo up; sleep 600"],
+        (80, 24),
+    );
+    terminal.until_text("up");
+    terminal.signal(Signal::KILL);
+    until("the hangup", || !try_sh(env, "p", "kill -0 $(cat pid)").status.success());
+
+    lab.terminate(Signal::TERM);
+    let replay = env.replab(&["replay", "--headless", recording.to_str().unwrap()]).output().unwrap();
+    let journal = text(&replay.stdout);
+    assert!(journal.contains("s1 is killed") && !journal.contains("stty"), "{journal}");
+}
+
+fn standby_failover_and_rewind_by_hand(env: &TestEnv) {
+    let _lab = BackgroundLab::start(env, &["--standbys", "1"]);
+    order(env, "add s2 empty");
+    assert_eq!(sh(env, "s2", "ls -A $PGDATA"), "");
+    sh(env, "s2", "rm -r $PGDATA; pg_basebackup -h $P_HOST -p $P_PORT -D $PGDATA -R -c fast; pg_ctl start");
+    until_answer(env, "p", "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'", "2");
+    assert!(order(env, "sql s2 SELECT pg_is_in_recovery()").contains("s2 answers: t"));
+
+    sh(env, "s1", "pg_ctl promote");
+    sh(env, "p", "psql -c 'CREATE TABLE only_on_p ()'; pg_ctl stop -m immediate");
+    sh(env, "s1", "psql -c 'CREATE TABLE only_on_s1 ()' -c 'ALTER SYSTEM RESET primary_slot_name' -c CHECKPOINT");
+    let rewind = r#"pg_rewind -D $PGDATA --source-server "host=$S1_HOST port=$S1_PORT" -R"#;
+    sh(env, "s2", &format!("pg_ctl stop; {rewind}"));
+    sh(env, "p", &format!("{rewind}; pg_ctl start"));
+    until_answer(env, "p", "SELECT string_agg(tablename, ' ') FROM pg_tables WHERE tablename ~ 'only'", "only_on_s1");
+
+    // The lab starts what was made by hand, and a connection string without a password works.
+    order(env, "start s2");
+    let follow = "ALTER SYSTEM SET primary_conninfo = 'host=$P_HOST port=$P_PORT user=replab_repl application_name=s2'";
+    sh(env, "s2", &format!(r#"psql -c "{follow}" -c 'SELECT pg_reload_conf()'"#));
+    until_answer(env, "p", "SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'", "s2");
+}
+
+fn subscription_by_hand_goes_through_the_link(env: &TestEnv) {
+    let _lab = BackgroundLab::start(env, &["--standbys", "1"]);
+    order(env, "add x fresh");
+    sh(env, "p", "psql -c 'CREATE TABLE t AS SELECT 1 AS n' -c 'CREATE PUBLICATION t FOR TABLE t'");
+    let subscribe = "CREATE SUBSCRIPTION t CONNECTION 'host=$P_HOST port=$P_PORT dbname=lab user=replab' PUBLICATION t";
+    sh(env, "x", &format!(r#"psql -c 'CREATE TABLE t (n int)' -c "{subscribe}""#));
+    until_answer(env, "x", "SELECT n FROM t", "1");
+    order(env, "cut x p");
+    assert!(!try_sh(env, "x", "pg_isready -h $P_HOST -p $P_PORT -t 2").status.success());
+    sh(env, "x", "pg_isready -h $S1_HOST -p $S1_PORT");
+    order(env, "heal");
+    sh(env, "x", "pg_isready -h $P_HOST -p $P_PORT");
+
+    // The lab's own programs still run on nodes that have had a shell.
+    sh(env, "s1", "true");
+    for command in ["kill p", "promote s1", "rejoin p", "stop p", "rejoin p rebuild"] {
+        order(env, command);
+    }
+    until_answer(env, "s1", "SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'", "p");
+}
+
+fn clean_removes_servers_started_by_hand(env: &TestEnv) {
+    let mut lab = BackgroundLab::start(env, &["--standbys", "1"]);
+    sh(env, "s1", "pg_ctl restart");
+    let mut terminal = Terminal::start_anywhere(env, &[], &["shell", "s1"], (80, 24));
+    terminal.until_text("s1$");
+    lab.terminate(Signal::KILL);
+    assert_eq!(terminal.exit(), 4);
+    assert!(!env.leftovers(&lab.lab).is_empty());
+    succeeded("clean", &env.replab(&["clean", &lab.lab]).output().unwrap());
+    env.assert_gone(&BTreeSet::from([lab.lab.clone()]));
+}
+
+#[test]
+fn shell_is_refused_with_the_reason() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let refusal = |words: &[&str], code: i32, why: &str| {
+        let output = env.replab(words).stdin(Stdio::null()).output().unwrap();
+        assert!(output.status.code() == Some(code) && text(&output.stderr).contains(why), "{words:?}: {output:?}");
+    };
+    refusal(&["shell", "p"], 2, "replab up");
+    let _lab = BackgroundLab::start(&env, &["--standbys", "1", "--read-only"]);
+    refusal(&["shell", "p", "--", "true"], 2, "read-only");
+    refusal(&["shell", "p", "--edit", "pg_hba.conf"], 2, "read-only");
+    refusal(&["shell", "p", "--read-only"], 2, "omit --read-only");
+    refusal(&["do", "shell p true"], 1, "read-only");
+    refusal(&["shell", "../p"], 2, "name");
+}
