@@ -219,7 +219,10 @@ pub async fn refresh_relay_targets(lab: &Context<impl Nodes>, upstream: &NodeNam
     let _guard = lab.network.dialling.lock().await;
     let Some(address) = current_address(lab, upstream).await else { return };
     if address == DialTarget::Down {
-        on_node_stopped(lab, upstream);
+        // After `pg_ctl stop` a program in the node's shell, such as pg_rewind, may have connected already.
+        let mut spared = lock_ignoring_poison(&lab.network.of_shells).clone();
+        spared.retain(|(from, _)| from.node() == Some(upstream));
+        close_connections_of(lab, upstream, &spared);
     }
     for_each_link_to(lab, upstream, |link| link.update_target_if_set(address.clone()));
 }
@@ -234,8 +237,12 @@ async fn current_address(lab: &Context<impl Nodes>, node: &NodeName) -> Option<D
 
 /// A server has ended: what it had sent, and relays still hold, is lost with it.
 pub fn on_node_stopped(lab: &Context<impl Nodes>, node: &NodeName) {
-    for ((from, to), link) in lab.links().iter() {
-        if [from.node(), to.node()].contains(&Some(node)) {
+    close_connections_of(lab, node, &BTreeSet::new());
+}
+
+fn close_connections_of(lab: &Context<impl Nodes>, node: &NodeName, spared: &BTreeSet<LinkEnds>) {
+    for (ends, link) in lab.links().iter() {
+        if [ends.0.node(), ends.1.node()].contains(&Some(node)) && !spared.contains(ends) {
             link.relay.close_all_connections();
         }
     }

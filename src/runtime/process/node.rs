@@ -277,6 +277,9 @@ impl ProcessNode {
             None => true,
         };
         self.frozen.store(false, Ordering::Relaxed);
+        if gone && self.has_shell.initialized() {
+            self.with_data_dir(&what, tree::clear_lock_of_zombie).await?;
+        }
         *killed = gone && noticed;
         if *killed { Ok(()) } else { Err(runtime_error(what, "some processes are still there")) }
     }

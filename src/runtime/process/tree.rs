@@ -326,6 +326,12 @@ pub fn clear_stale_lock(data_dir: &Path) {
     }
 }
 
+/// Removes the lock file of a killed server that the system's first process hasn't waited for yet: `pg_ctl` would take it for a running one.
+pub fn clear_lock_of_zombie(data_dir: &Path) {
+    release_shared_memory(data_dir);
+    clear_stale_lock(data_dir);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
