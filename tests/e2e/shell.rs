@@ -13,10 +13,10 @@ use crate::support::terminal::{DEADLINE, Terminal};
 
 /// One test for each runtime. An attribute applies to the one with processes.
 macro_rules! on_both_runtimes {
-    ($($(#[$first:meta])? $name:ident;)*) => {$(
+    ($($(#[$($first:tt)*])? $name:ident;)*) => {$(
         mod $name {
             #[test]
-            $(#[$first])?
+            $(#[$($first)*])?
             fn as_processes() {
                 super::TestEnv::on(super::Backend::Process).inspect(|env| super::$name(env));
             }

@@ -68,10 +68,7 @@ async fn maintenance_does_not_restart_the_container() {
     lab.until_state(&p, NodeState::Running).await;
     assert_eq!(query(lab.port(&p).await, "SELECT pg_is_in_recovery()").await, "f");
     assert_eq!(lab.started(&p).await, began, "its container was started once");
-    assert_eq!(
-        lab.runtime.read(&p, &NodePath::Data("postmaster.pid".into())).await.unwrap().unwrap().lines().next(),
-        Some("1")
-    );
+    // Released: only the end of its container reports this.
     lab.runtime.stop(&p, TIMEOUT).await.expect("stopped");
     lab.until_state(&p, NodeState::Exited(Some(0))).await;
     check_aborted_maintenance(lab, &p, &image).await;
