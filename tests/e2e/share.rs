@@ -140,11 +140,14 @@ fn viewers_get_no_presenter_data() {
     output(&env, &["do", "sql p CREATE ROLE x PASSWORD 'MY-OWN'"]);
     output(&env, &["do", &format!("sql p SELECT '{password}'")]);
     projector.until_text(&password[..12]);
+    output(&env, &["do", "shell p echo IN-SHELL-$((1+1))"]);
+    projector.until_text("IN-SHELL-2");
     shared.sent_until("left out");
     projector.keys(" ");
     projector.until_text("Do commits wait?");
     projector.keys("H");
     let sent = shared.sent_until("HINT-TAKEN") + &shared.answer("GET /WORD", "127.0.0.1", "");
+    assert!(!sent.contains("IN-SHELL"), "a shell command or its output went out");
     let dir = env.path().to_str().unwrap();
     for kept in ["NOTE-FOR-ME", "HINT-LEFT", "REASON-", "data-right", "MY-OWN", &password[..8], ".sock", dir, "<img"] {
         assert!(!sent.contains(kept), "{kept} went out");
