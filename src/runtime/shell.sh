@@ -34,7 +34,12 @@ run_postgres() {
   # The server's own connections get the same defaults as when the lab starts it.
   unset PGHOST PGUSER PGDATABASE
   export LC_ALL=C PGPORT="$port"
-  set -- "$(real postgres)" "$@" -c "port=$port" -c "listen_addresses=$listen" -c "unix_socket_directories=$sockets"
+  # A restart has them already.
+  case $* in
+    *"-c port=$port -c listen_addresses=$listen -c unix_socket_directories=$sockets") ;;
+    *) set -- "$@" -c "port=$port" -c "listen_addresses=$listen" -c "unix_socket_directories=$sockets" ;;
+  esac
+  set -- "$(real postgres)" "$@"
   # Without `pg_ctl -l` the log goes to the lab alone, because the server outlives the terminal.
   if [ -n "${REPLAB_DETACHED-}" ] && [ ! -f /dev/stdout ]; then
     exec "$@" >>"$log" 2>&1

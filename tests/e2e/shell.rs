@@ -86,6 +86,7 @@ fn server_started_by_hand_obeys_the_lab(env: &TestEnv) {
     let mut lab = BackgroundLab::start(env, &["--standbys", "1"]);
     assert_eq!(sh(env, "s1", "psql -Atc 'SHOW is_superuser' -c 'SHOW cluster_name'"), "on\ns1");
     assert_eq!(sh(env, "s1", "psql -h $P_HOST -p $P_PORT -Atc 'SHOW cluster_name'"), "p");
+    assert!(!try_sh(env, "s1", "psql -U replab_writer -c ''").status.success(), "nobody can type a password");
     let failed = try_sh(env, "s1", "echo out; echo err >&2; exit 7");
     assert_eq!(
         (failed.status.code(), text(&failed.stdout), text(&failed.stderr)),

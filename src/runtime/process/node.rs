@@ -380,7 +380,9 @@ impl ProcessNode {
 
 /// Quotes a directory as an item of `unix_socket_directories`, whatever characters its name has.
 pub(super) fn quote_socket_dir(dir: &Path) -> String {
-    format!("\"{}\"", dir.display().to_string().replace('"', "\"\""))
+    let dir = dir.display().to_string();
+    // Only if needed: `pg_ctl restart` passes the server's arguments through a shell, which takes quotes for its own.
+    if dir.contains([',', '"']) { format!("\"{}\"", dir.replace('"', "\"\"")) } else { dir }
 }
 
 async fn wait_and_report_exit(mut child: Child, state: watch::Sender<NodeState>, name: NodeName, events: EventSender) {

@@ -43,9 +43,13 @@ impl ProcessNode {
                 Result::Ok(())
             })
             .await?;
-        let (child, pty) = self.spawn_shell(spec).failed(what)?;
+        let (child, pty, held) = self.spawn_shell(spec).failed(what)?;
         let (shell, inputs, outputs) = Shell::new();
-        self.shells.spawn(Arc::clone(self).serve_shell(child, pty, inputs, outputs));
+        let serve = Arc::clone(self).serve_shell(child, pty, inputs, outputs);
+        self.shells.spawn(async move {
+            let _held = held;
+            serve.await;
+        });
         Ok(shell)
     }
 
@@ -61,9 +65,11 @@ impl ProcessNode {
         [place.script_file(&shell_quote(&self.machine.programs.dir().to_string_lossy())), place.variables_file()]
     }
 
-    fn spawn_shell(&self, spec: &ShellSpec) -> io::Result<(Child, Pty)> {
+    /// A shell with pipes may open its terminal later, so the returned file must keep that open.
+    fn spawn_shell(&self, spec: &ShellSpec) -> io::Result<(Child, Pty, Option<File>)> {
         let (account, (pty, pts)) = (self.machine.account, pty_process::open().map_err(io::Error::other)?);
-        account.chown(&File::from(pts.as_fd().try_clone_to_owned()?))?;
+        let terminal = File::from(pts.as_fd().try_clone_to_owned()?);
+        account.chown(&terminal)?;
         let mut command = account.command_without_group(Path::new("/bin/sh"), &self.dirs.private);
         command.arg(self.dirs.private.join(SCRIPT)).args(&spec.argv).env_remove("LC_ALL");
         command.envs(USER_VARS.into_iter().filter_map(|name| Some((name, env::var_os(name)?))));
@@ -73,7 +79,7 @@ impl ProcessNode {
             Some((columns, rows)) => pty.resize(Size::new(rows, columns)).map_err(io::Error::other)?,
             None => command = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()),
         }
-        Ok((command.spawn(pts).map_err(io::Error::other)?, pty))
+        Ok((command.spawn(pts).map_err(io::Error::other)?, pty, spec.terminal.is_none().then_some(terminal)))
     }
 
     async fn serve_shell(
@@ -119,7 +125,7 @@ async fn pump_until_exit(
         std::future::pending().await
     };
     let read = async {
-        while status.is_none() || screen.is_some() || stdout.is_some() || stderr.is_some() {
+        while status.is_none() || (screen.is_some() && !has_pipes) || stdout.is_some() || stderr.is_some() {
             let output = tokio::select! {
                 biased;
                 ended = child.wait(), if status.is_none() => {
