@@ -8,6 +8,7 @@ use tokio::time::timeout;
 use crate::drive::{self, Context};
 use crate::model::lab::messages::Msg;
 use crate::model::nodes::sample::{NodeObservation, NodeState, Observation};
+use crate::pg::{Secret, conninfo};
 use crate::runtime::{Nodes, RuntimeEvent};
 
 /// An unthrottled writer fills about 10 MB between two samples.
@@ -35,10 +36,17 @@ pub fn forward_events<R: Nodes>(lab: &Arc<Context<R>>) {
     let Some(mut events) = lab.runtime.take_event_receiver() else { return };
     let lab = Arc::clone(lab);
     tokio::spawn(async move {
-        while let Some(event) = lab.shutdown.run_until_cancelled(events.recv()).await.flatten() {
+        while let Some(mut event) = lab.shutdown.run_until_cancelled(events.recv()).await.flatten() {
             if let RuntimeEvent::State(node, NodeState::Exited(_) | NodeState::Running) = &event {
                 let (lab, node) = (Arc::clone(&lab), node.clone());
                 tokio::spawn(async move { drive::refresh_relay_targets(&lab, &node).await });
+            }
+            // At a reload a server logs its new `primary_conninfo` as the user wrote it. Logs are recorded and shared.
+            if let RuntimeEvent::Log(_, lines) = &mut event {
+                for line in lines {
+                    let hide = |text: String, secret: &&Secret| text.replace(secret.reveal(), conninfo::HIDDEN);
+                    line.text = lab.secrets().iter().fold(conninfo::without_passwords(&line.text), hide);
+                }
             }
             if lab.out.send(Msg::Observed(event_to_observation(event))).await.is_err() {
                 return;

@@ -30,6 +30,21 @@ impl Conninfo {
     }
 }
 
+/// What is shown instead of a password.
+pub const HIDDEN: &str = "(password)";
+
+/// A text that may quote connection strings, with the value of each `password=` hidden.
+pub fn without_passwords(text: &str) -> String {
+    let mut parts = text.split("password=");
+    let mut shown = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let value = part.trim_start_matches('\'');
+        let end = if value.len() < part.len() { value.find('\'') } else { value.find([' ', '"']) };
+        shown.extend(["password=", &part[..part.len() - value.len()], HIDDEN, &value[end.unwrap_or(value.len())..]]);
+    }
+    shown
+}
+
 fn parse_keywords(mut rest: &str) -> BTreeMap<String, String> {
     let mut values = BTreeMap::new();
     while let Some((key, after)) = rest.split_once('=') {

@@ -3,7 +3,7 @@
 use super::*;
 use replab::model::nodes::setup::{DataCopy, Peer, Setup, Source};
 use replab::observe::addresses::AddressBook;
-use replab::pg::conninfo::Conninfo;
+use replab::pg::conninfo::{Conninfo, without_passwords};
 
 const RULE: &str = "ANY 1 (s1, s2)";
 
@@ -161,5 +161,16 @@ fn connection_strings_lead_to_nodes_and_keep_no_password() {
         assert_eq!(book.node_at(&read.peer.address), node.map(name), "{text}");
         assert_eq!(read.application_name.as_deref(), application_name, "{text}");
         assert!(!format!("{read:?}").contains("cret"), "{read:?}");
+    }
+}
+
+#[test]
+fn passwords_are_hidden_in_log_lines() {
+    for (line, shown) in [
+        ("changed to \"host=p password=abc\"", "changed to \"host=p password=(password)\""),
+        ("CONNECTION 'password=''a b'' port=1'", "CONNECTION 'password=''(password)'' port=1'"),
+        ("password authentication failed", "password authentication failed"),
+    ] {
+        assert_eq!(without_passwords(line), shown);
     }
 }
