@@ -13,6 +13,7 @@ use crate::pg::sql::{CONTROL_ROLE, DATABASE, REPL_ROLE};
 use crate::runtime::{Nodes, Runtime, Shell, ShellInput, ShellOutput, ShellSpec};
 
 const SCRIPT_TIMEOUT: Duration = Duration::from_mins(2);
+const OBSERVE_TIMEOUT: Duration = Duration::from_millis(600);
 /// Only the end of a script's output is kept, and only its last lines reach the journal.
 const OUTPUT_BYTES: usize = 4 * 1024;
 const JOURNAL_LINES: usize = 4;
@@ -60,6 +61,9 @@ pub async fn run_script(op: &Operation<impl Runtime>, node: &NodeName, script: &
     let mut tail = Vec::new();
     let ended = timeout(SCRIPT_TIMEOUT, read_until_exit(&mut shell, &mut tail)).await;
     drop(shell);
+    // The next command must know whether the script has started, stopped or promoted the server.
+    let observe = async { (op.lab.runtime.is_up(node).await.ok(), op.lab.sample_node(node).await) };
+    timeout(OBSERVE_TIMEOUT, observe).await.ok();
     let printed = summarize_output(&op.lab, &tail);
     let why = match ended {
         Ok(Ok(0)) => return Ok(OpOutput::Printed(printed)),

@@ -3,7 +3,7 @@
 use ratatui::style::Style;
 
 use crate::model::nodes::sample::{NodeState, Role};
-use crate::model::{Fault, Model, Node};
+use crate::model::{Fault, LabStage, Model, Node};
 use crate::ui::theme::Theme;
 
 pub(super) struct NodeBadge {
@@ -21,6 +21,7 @@ pub(super) fn badge_for_node(model: Model, node: &Node, theme: &Theme) -> NodeBa
         NodeState::Exited(_) if node.phase.is_none() => face("✖", "down", theme.bad),
         NodeState::Unknown => face("?", "unknown", theme.dim),
         _ if model.shared.engine_down.is_some() => face("?", "last known", theme.dim),
+        NodeState::Created if is_empty(model, node) => face("○", "empty", theme.dim),
         NodeState::Running if model.is_starting(node) => face("◌", "starting", theme.dim),
         NodeState::Running if node.unreachable.is_some() && node.sample.is_some() => face("▲", "no answer", theme.bad),
         _ => match &node.sample {
@@ -31,6 +32,12 @@ pub(super) fn badge_for_node(model: Model, node: &Node, theme: &Theme) -> NodeBa
             Some(_) => face("◇", "standby", theme.standby),
         },
     }
+}
+
+/// Whether no server has run there, and the lab isn't about to start one.
+fn is_empty(model: Model, node: &Node) -> bool {
+    let is_live = model.shared.stage == LabStage::Live && !model.shared.is_resetting();
+    is_live && node.sample.is_none() && node.upstream.is_none() && model.pending_start_of(&node.name).is_none()
 }
 
 pub(super) fn fault(fault: &Fault) -> String {

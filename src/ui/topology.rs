@@ -441,7 +441,7 @@ fn describe_node_activity(
             if let Some((row, state)) = subscription.filter(|_| !model.writer.writes_to(&node.name)) =>
         {
             let from = row.publisher.node.as_ref().map_or("?", NodeName::as_str);
-            format!("from {from}: {state}")
+            format!("←{from} {state}")
         }
         (Some(Role::Standby), _) if node.upstream.is_none() && node.source().is_some() => {
             let is_set = node.source().is_some_and(|source| !source.peer.address.is_empty());

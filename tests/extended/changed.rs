@@ -16,7 +16,7 @@ const TOUCHES: &[(&str, &[&str])] = &[
     ("assets/eject", &["test/e2e::eject"]),
     ("src/report/eject", &["test/e2e::eject"]),
     ("src/drive", &["matrix/", "masters/", "chaos/"]),
-    ("src/model", &["matrix/", "chaos/", "oracle/"]),
+    ("src/model", &["test/by_hand::", "matrix/", "chaos/", "oracle/"]),
     ("src/observe", &["test/detection::", "test/lab::locks", "test/lab::memory", "oracle/"]),
     ("src/drive/link/endpoints", &["oracle/", "test/e2e::applications"]),
     ("src/workload", &["test/data_loss::", "test/reads::", "oracle/"]),
@@ -39,7 +39,7 @@ const TOUCHES: &[(&str, &[&str])] = &[
     ("src/scenario", &["lesson/docker-18/", "test/e2e::cases"]),
     ("tests/cases", &["test/e2e::cases"]),
     ("tests/postgres/matrix", &["matrix/"]),
-    ("tests/postgres/oracle", &["oracle/", "test/mismatches::"]),
+    ("tests/postgres/oracle", &["oracle/", "test/mismatches::", "test/by_hand::"]),
 ];
 
 /// HEAD as of a day ago, or the first commit.

@@ -7,8 +7,18 @@ use replab::model::lab::messages::WriterPlan;
 use replab::model::replication::status::{LinkStatus, StandbyStatus};
 use replab::model::work::verdict::Verdict;
 use replab::runtime::Runtime;
+use replab::ui::view::View;
+use replab::ui::{self, ColourMode, Shade};
 
-everywhere! { WriterPlan::default(); sql_promotion_repointing_and_rule_are_followed; }
+everywhere! { WriterPlan::default();
+    a_failover_and_a_rewind_in_the_shell_are_followed
+    a_standby_built_from_nothing_is_like_any_other
+    a_subscription_between_two_servers_is_followed
+    short_chaos;
+    sql_promotion_repointing_and_rule_are_followed
+    long_chaos_2
+    long_chaos_3
+}
 
 fn status(model: Model, node: &str) -> StandbyStatus {
     model.standby_status(model.node(&name(node)).unwrap())
@@ -76,4 +86,137 @@ async fn sql_promotion_repointing_and_rule_are_followed<R: Runtime>(mut harness:
     assert!(journal.contains("s2 is set to follow s1, as application_name other, without a slot"), "{journal}");
     assert!(!journal.contains("is a primary too"), "{journal}");
     harness.close().await;
+}
+
+async fn shell(harness: &mut Harness<impl Runtime>, node: &str, script: &str) {
+    harness.command(&format!("shell {node} {script}")).await;
+}
+
+/// Whether the screen has this text at both sizes.
+fn assert_shown(harness: &Harness<impl Runtime>, text: &str) {
+    for (width, height) in [(80, 24), (160, 45)] {
+        let mut terminal = ratatui::Terminal::new(ratatui::backend::TestBackend::new(width, height)).unwrap();
+        terminal
+            .draw(|frame| ui::render(frame, &harness.session.lab, &View::new(ColourMode::Full, Shade::Dark)))
+            .unwrap();
+        let drawn = terminal.backend().to_string();
+        assert!(drawn.contains(text), "no {text} in\n{drawn}");
+    }
+}
+
+/// Its `cluster_name` is the primary's, so that is its `application_name`; and it has no slot.
+async fn a_standby_built_from_nothing_is_like_any_other<R: Runtime>(mut harness: Harness<R>) {
+    harness.command("add s3 empty").await;
+    assert_shown(&harness, "empty");
+    shell(&mut harness, "s3", "pg_basebackup -h $P_HOST -p $P_PORT -D $PGDATA -R -c fast --no-sync && pg_ctl start")
+        .await;
+    harness
+        .until_true("s3 to stream", |m| m.node(&name("s3")).unwrap().is_standby() && streams_from(m, "s3", "p"))
+        .await;
+    alter_system(&mut harness, "p", "synchronous_standby_names", "p").await;
+    harness.until_true("s3 to be sync", |m| status(m, "s3").sync_state == Some(SyncState::Sync)).await;
+    harness.until_true("guaranteed writes", |m| !m.ledger.guaranteed.is_empty()).await;
+    harness.command("cut p s3").await;
+    harness.until_true("commits to wait", |m| m.blocked_commits().iter().any(|commit| commit.listed)).await;
+    harness.command("heal").await;
+    until_more_writes(&mut harness).await;
+    harness.command("switchover s3").await;
+    harness.until_true("all to follow s3", |m| ["p", "s1", "s2"].iter().all(|n| streams_from(m, n, "s3"))).await;
+    until_more_writes(&mut harness).await;
+    assert_nothing_is_lost(&mut harness).await;
+    let journal = harness.journal();
+    println!("{journal}");
+    assert!(journal.contains("s3 is set to follow p, as application_name p, without a slot"), "{journal}");
+    assert!(
+        journal.contains("s3 has started from a base backup") && !journal.contains("doesn't guarantee"),
+        "{journal}"
+    );
+    harness.close().await;
+}
+
+async fn a_failover_and_a_rewind_in_the_shell_are_followed<R: Runtime>(mut harness: Harness<R>) {
+    until_more_writes(&mut harness).await;
+    shell(&mut harness, "p", "pg_ctl stop").await;
+    shell(&mut harness, "s1", "pg_ctl promote").await;
+    // A command right after it acts on the new primary.
+    harness.command("sync off").await;
+    assert_eq!(harness.model().primary, Some(name("s1")));
+    let conninfo = "host=$S1_HOST port=$S1_PORT user=replab_repl";
+    let repoint = format!("ALTER SYSTEM SET primary_conninfo = '{conninfo} passfile=$PGPASSFILE'");
+    shell(
+        &mut harness,
+        "s2",
+        &format!("psql -c \"{repoint}\" -c 'ALTER SYSTEM RESET primary_slot_name' && pg_ctl reload"),
+    )
+    .await;
+    harness.until_true("s2 to follow s1", |m| streams_from(m, "s2", "s1")).await;
+
+    // The old primary comes back as it was: a split brain.
+    shell(&mut harness, "p", "pg_ctl start && psql -c 'CREATE TABLE only_here ()'").await;
+    harness.until_true("a split brain", |m| m.split_brain_primaries().is_some()).await;
+    assert_eq!(harness.model().write_target_name(), Some(&name("s1")));
+    harness.psql("s1", "CHECKPOINT").await;
+    let rewind =
+        format!("pg_rewind -D $PGDATA --source-server \"{conninfo} dbname=postgres application_name=p\" -R --no-sync");
+    let no_slot = "echo \"primary_slot_name = ''\" >> $PGDATA/postgresql.auto.conf";
+    shell(&mut harness, "p", &format!("pg_ctl stop && {rewind} && {no_slot} && pg_ctl start")).await;
+    harness.until_true("p to follow s1", |m| streams_from(m, "p", "s1") && m.faults().is_empty()).await;
+    assert_eq!(harness.psql("p", "SELECT to_regclass('only_here') IS NULL").await, "t");
+    harness.command("switchover p").await;
+    harness.until_true("both to follow p", |m| streams_from(m, "s1", "p") && streams_from(m, "s2", "p")).await;
+    until_more_writes(&mut harness).await;
+    assert_nothing_is_lost(&mut harness).await;
+    let journal = harness.journal();
+    println!("{journal}");
+    assert_eq!(journal.matches("p was shut down cleanly, by hand").count(), 2, "{journal}");
+    assert!(journal.contains("p was rewound by pg_rewind") && !journal.contains("went down unexpectedly"), "{journal}");
+    harness.close().await;
+}
+
+async fn a_subscription_between_two_servers_is_followed<R: Runtime>(mut harness: Harness<R>) {
+    let is = |state: &'static str| {
+        move |m: Model| m.worst_subscription(m.node(&name("x")).unwrap()).map_or("none", |(_, now)| now) == state
+    };
+    harness.command("remove s2").await;
+    harness.command("add x fresh").await;
+    for node in ["p", "x"] {
+        harness.psql(node, "CREATE TABLE t (id int PRIMARY KEY)").await;
+    }
+    harness.psql("p", "CREATE PUBLICATION pub FOR TABLE t; INSERT INTO t VALUES (1)").await;
+    let connection = "host=$P_HOST port=$P_PORT user=replab dbname=lab passfile=$PGPASSFILE";
+    shell(&mut harness, "x", &format!("psql -c \"CREATE SUBSCRIPTION sub CONNECTION '{connection}' PUBLICATION pub\""))
+        .await;
+    harness.until_psql("x", "SELECT count(*) FROM t", "1").await;
+    harness.until_true("streaming", is("streaming")).await;
+    assert_shown(&harness, "←p streaming");
+    harness.command("cut p x").await;
+    harness.until_true("the cut", is("cut")).await;
+    harness.command("heal").await;
+    harness.psql("x", "INSERT INTO t VALUES (2)").await;
+    harness.psql("p", "INSERT INTO t VALUES (2)").await;
+    harness.until_true("the conflict", is("failing")).await;
+    harness.psql("x", "ALTER SUBSCRIPTION sub DISABLE").await;
+    harness.until_true("disabled", is("disabled")).await;
+    harness.psql("x", "DROP SUBSCRIPTION sub").await;
+    harness.until_true("no subscription", is("none")).await;
+    assert_nothing_is_lost(&mut harness).await;
+    let journal = harness.journal();
+    println!("{journal}");
+    for text in ["x subscribes to p: sub", "sub on x fails", "sub on x is disabled", "sub on x is dropped"] {
+        assert!(journal.contains(text), "{text}\n{journal}");
+    }
+    harness.close().await;
+}
+
+async fn short_chaos<R: Runtime>(harness: Harness<R>) {
+    crate::oracle::by_hand::assert_lab_follows(harness, 1, 3).await;
+}
+
+async fn long_chaos_2<R: Runtime>(harness: Harness<R>) {
+    crate::oracle::by_hand::assert_lab_follows(harness, 2, 16).await;
+}
+
+async fn long_chaos_3<R: Runtime>(mut harness: Harness<R>) {
+    harness.command("add s3").await;
+    crate::oracle::by_hand::assert_lab_follows(harness, 3, 16).await;
 }

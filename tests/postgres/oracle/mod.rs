@@ -4,6 +4,7 @@
 #![allow(dead_code, reason = "each test program uses its part")]
 
 pub mod applications;
+pub mod by_hand;
 pub mod compare;
 pub mod injected;
 pub mod mesh;
