@@ -8,6 +8,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use crate::chaos::kinds::ChaosFaultKind;
 use crate::model::Stamp;
 use crate::model::replication::sync_rule::SyncRule;
+use crate::scenario::Consent;
 use crate::ui::Shade;
 
 mod exam;
@@ -119,9 +120,17 @@ pub struct GlobalOptions {
     /// Observe only: refuse commands that change the lab, and remove nothing.
     #[arg(long, global = true)]
     pub read_only: bool,
+    /// Let lesson files run programs and superuser SQL. The built-in lessons don't need it.
+    #[arg(long, global = true)]
+    pub allow_shell: bool,
 }
 
 impl GlobalOptions {
+    /// What `--allow-shell` says.
+    pub fn consent(&self) -> Consent {
+        if self.allow_shell { Consent::Given } else { Consent::Withheld }
+    }
+
     /// Fails under `--read-only`. `change` says what would be changed, e.g. "price changes its lab".
     pub fn refuse_if_read_only(&self, change_description: &str) -> Result<(), UsageError> {
         if self.read_only { Err(UsageError(format!("{change_description}: omit --read-only"))) } else { Ok(()) }

@@ -119,25 +119,40 @@ pub fn next_shipped_lesson(name: &str) -> Option<&'static str> {
     SHIPPED.get(at + 1).map(|(next, _)| *next)
 }
 
-/// Reads a lesson from its text; `name` is for messages and becomes the script's name. The error has all diagnostics.
-pub fn parse(name: &str, text: &str) -> Result<Scenario, Diagnostics> {
-    parse_for_edition(name, text, Edition::default())
+/// Whether the user lets lesson files run programs and superuser SQL (`--allow-shell`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Consent {
+    Withheld,
+    Given,
 }
 
-fn parse_for_edition(name: &str, text: &str, edition: Edition) -> Result<Scenario, Diagnostics> {
-    let (lesson, diagnostics) = file::parse_scenario(name, text, edition);
+impl Consent {
+    /// Whether a lesson with this text is trusted. The text of a shipped one always is; its name proves nothing.
+    fn covers(self, text: &str) -> bool {
+        self == Self::Given || SHIPPED.iter().any(|(_, shipped)| *shipped == text)
+    }
+}
+
+/// Reads a lesson from its text, without [`Consent`]; `name` is for messages and becomes the script's name. The error has all diagnostics.
+pub fn parse(name: &str, text: &str) -> Result<Scenario, Diagnostics> {
+    parse_with(name, text, Edition::default(), Consent::Withheld)
+}
+
+/// Like [`parse`], with the steps of this edition.
+pub fn parse_with(name: &str, text: &str, edition: Edition, consent: Consent) -> Result<Scenario, Diagnostics> {
+    let (lesson, diagnostics) = file::parse_scenario(name, text, edition, consent);
     lesson.ok_or(diagnostics)
 }
 
 /// All diagnostics for a lesson, in file order. [`parse`] rejects the errors; the rest are warnings.
 pub fn check(name: &str, text: &str) -> Diagnostics {
-    file::parse_scenario(name, text, Edition::default()).1
+    file::parse_scenario(name, text, Edition::default(), Consent::Withheld).1
 }
 
 /// Like [`check`], for a lesson that is found as by [`load`].
-pub fn load_and_check(name: &str) -> Result<Diagnostics, LoadError> {
+pub fn load_and_check(name: &str, consent: Consent) -> Result<Diagnostics, LoadError> {
     let (name, text) = find_lesson_name_and_text(name)?;
-    Ok(check(&name, &text))
+    Ok(file::parse_scenario(&name, &text, Edition::default(), consent).1)
 }
 
 /// Why a lesson can't be loaded.
@@ -182,8 +197,17 @@ pub fn load(name: &str) -> Result<Scenario, LoadError> {
 
 /// Like [`load`], with the steps of this edition.
 pub fn load_for_edition(name: &str, edition: Edition) -> Result<Scenario, LoadError> {
+    load_with(name, edition, Consent::Withheld)
+}
+
+/// Like [`load_for_edition`], with the user's consent or without it.
+pub fn load_with(name: &str, edition: Edition, consent: Consent) -> Result<Scenario, LoadError> {
     let (name, text) = find_lesson_name_and_text(name)?;
-    Ok(parse_for_edition(&name, &text, edition)?)
+    let mut lesson = parse_with(&name, &text, edition, consent)?;
+    for script in lesson.by_version.values_mut().chain([&mut lesson.script]) {
+        script.limits_learner_sql = !consent.covers(&text) && script.has_own_sql();
+    }
+    Ok(lesson)
 }
 
 /// Former names of lessons, with the current ones: scripts and progress files may have the former.
@@ -282,7 +306,7 @@ mod tests {
         let say = "[[step]]\nsay = \"All\"\n";
         let text = ["title = \"T\"\nsummary = \"S\"\n", &ask("until = 18", 1), &ask("since = 19", 2), say].concat();
         for (major, answer) in [(15, 0), (18, 0), (19, 1), (20, 1)] {
-            let lesson = file::parse_scenario("t", &text, Edition { major, solution: 1 }).0.unwrap();
+            let lesson = file::parse_scenario("t", &text, Edition { major, solution: 1 }, Consent::Withheld).0.unwrap();
             assert!(lesson.by_version.keys().eq(&[18, 19]));
             let kinds: Vec<_> = lesson.script.steps.into_iter().map(|step| step.kind).collect();
             let [StepKind::Ask(question), StepKind::Reveal(0), StepKind::Say(_)] = &kinds[..] else {

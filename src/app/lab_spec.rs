@@ -59,7 +59,7 @@ impl LabSpec {
     /// `solution` is the number of the built-in solution that a lesson uses when it plays without a learner.
     pub(super) fn lesson_with_solution(common: &GlobalOptions, name: &str, solution: u32) -> Result<Self, LoadError> {
         let edition = Edition { solution, ..Edition::default() };
-        let scenario = scenario::load_for_edition(name, edition)?;
+        let scenario = scenario::load_with(name, edition, common.consent())?;
         if solution > scenario.solutions.max(1) {
             return Err(LoadError::NoSuchSolution { name: scenario.script.name, solutions: scenario.solutions });
         }

@@ -362,6 +362,7 @@ impl<R: Runtime> LabSession<R> {
             },
             SocketAction::Shell(shell, opened) => {
                 open_requested_shell(&self.lab, &self.context, shell, opened, open_request);
+                self.handle_message(Msg::ShellOpened);
             }
             SocketAction::Eject(dir) => open_request.answer(eject::eject_lab(&self.lab, &dir).into()),
             SocketAction::Share(address) => open_request.answer(self.classroom.set_sharing_address(&address).into()),

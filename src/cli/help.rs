@@ -14,11 +14,19 @@ const START: &[&str] = &["relays", "no-fetch", "set", "disk-floor"];
 const SCREEN: &[&str] = &["no-color", "theme", "ascii"];
 const OUTPUT: &[&str] = &["json", "quiet"];
 const SESSION: &[&str] = &["record", "share", "join"];
+const CONSENT: &[&str] = &["allow-shell"];
 const LAB: OptionSets = &[SELECT, START, SCREEN, OUTPUT, SESSION, &["read-only"]];
 
 /// The headings of `replab --help`, their subcommands, and the global options that affect each subcommand.
 const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
-    ("Learn", &[("play", LAB), ("list", &[SELECT, &["no-fetch", "json"]]), ("replay", &[SCREEN, OUTPUT])]),
+    (
+        "Learn",
+        &[
+            ("play", &[SELECT, START, SCREEN, OUTPUT, SESSION, CONSENT, &["read-only"]]),
+            ("list", &[SELECT, &["no-fetch", "json"]]),
+            ("replay", &[SCREEN, OUTPUT]),
+        ],
+    ),
     (
         "Experiment",
         &[
@@ -42,12 +50,12 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
     (
         "Teach",
         &[
-            ("class", &[SELECT, START, SCREEN, OUTPUT, &["share", "join", "read-only"]]),
+            ("class", &[CONSENT, SELECT, START, SCREEN, OUTPUT, &["share", "join", "read-only"]]),
             ("notes", &[SCREEN, OUTPUT, &["read-only"]]),
             ("share", &[OUTPUT]),
-            ("course", &[SELECT, START, &["quiet", "theme", "share", "join", "read-only"]]),
+            ("course", &[CONSENT, SELECT, START, &["quiet", "theme", "share", "join", "read-only"]]),
             ("export", &[&["quiet", "theme"]]),
-            ("check", &[OUTPUT]),
+            ("check", &[CONSENT, OUTPUT]),
             ("schema", &[]),
         ],
     ),

@@ -74,7 +74,7 @@ pub async fn run_script(op: &Operation<impl Runtime>, node: &NodeName, script: &
     Err(Failure(if printed.is_empty() { why } else { format!("{why}: {printed}") }))
 }
 
-async fn read_until_exit(shell: &mut Shell, tail: &mut Vec<u8>) -> Result<u8, String> {
+pub(super) async fn read_until_exit(shell: &mut Shell, tail: &mut Vec<u8>) -> Result<u8, String> {
     loop {
         match shell.output.recv().await {
             Some(ShellOutput::Stdout(bytes) | ShellOutput::Stderr(bytes)) => {

@@ -240,9 +240,10 @@ static WRITER: TableSchema = TableSchema {
 pub static GOAL_QUERY: TableSchema = TableSchema {
     what: "a goal's query",
     fields: &[
-        required_field("sql", FieldKind::Text, "the query; the lab repeats it, read-only, as the lesson's role"),
+        optional_field("shell", FieldKind::Text, "instead of sql and value: a line of sh that must exit with 0"),
+        optional_field("sql", FieldKind::Text, "the query; the lab repeats it, read-only, as the lesson's role"),
         required_field("on", FieldKind::Text, "the node that runs it"),
-        required_field("value", FieldKind::Scalar, "it must give one row with this one value"),
+        optional_field("value", FieldKind::Scalar, "it must give one row with this one value"),
         optional_field("name", FieldKind::Text, "what the screen calls it; default: its text"),
     ],
 };

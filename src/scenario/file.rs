@@ -9,12 +9,13 @@ use crate::model::nodes::topology::Topology;
 use crate::scenario::edition::{self, Edition};
 use crate::scenario::table::{TomlTable, scalar_as_setting_text, span_without_quotes};
 use crate::scenario::tree::FileReader;
-use crate::scenario::{Diagnostics, Scenario, cluster, fields, flow, recipes, settings, vars};
+use crate::scenario::{Consent, Diagnostics, Scenario, cluster, fields, flow, recipes, settings, vars};
 
 /// Reads a lesson with the steps of this edition; None if there is an error. The diagnostics cover the steps of all editions:
 /// of every PostgreSQL version and of every built-in solution.
-pub fn parse_scenario(name: &str, source: &str, edition: Edition) -> (Option<Scenario>, Diagnostics) {
+pub fn parse_scenario(name: &str, source: &str, edition: Edition, consent: Consent) -> (Option<Scenario>, Diagnostics) {
     let mut reader = FileReader::new(name, source);
+    reader.allows_shell = consent.covers(source);
     let tree = reader.parse_and_check_toml(&fields::LESSON);
     let lesson = tree
         .and_then(|tree| read_lesson(&mut reader, name, &TomlTable { source, fields: &tree, heading: 0..0 }, edition));

@@ -241,6 +241,9 @@ impl StepParser<'_, '_> {
             return None;
         }
         let (command, span) = self.reader.parse::<Command>(text)?;
+        if let Some(script) = command.shell_script() {
+            self.reader.require_shell_consent(span.clone(), script);
+        }
         if let Some(setting) = command.changed_setting() {
             self.check_setting(&span, setting);
         }

@@ -8,6 +8,7 @@ use toml::de::{DeTable, DeValue};
 
 use crate::model::basics::text::is_terminal_control_char;
 use crate::model::commands::closest_spelling;
+use crate::model::escape_control_chars;
 use crate::scenario::diagnostic::{Diagnostic, Diagnostics, Severity};
 use crate::scenario::fields::{ALIASES, Field, FieldKind, GOAL_QUERY, TableSchema};
 use crate::scenario::table::{
@@ -25,11 +26,13 @@ pub struct FileReader<'a> {
     diagnostics: Diagnostics,
     /// Position and message of each diagnostic: the repetitions and editions of a step would repeat it.
     seen: BTreeSet<(usize, String)>,
+    /// Whether the file may run programs.
+    pub allows_shell: bool,
 }
 
 impl<'a> FileReader<'a> {
     pub fn new(name: &'a str, text: &'a str) -> Self {
-        Self { name, text, diagnostics: Diagnostics::default(), seen: BTreeSet::new() }
+        Self { name, text, diagnostics: Diagnostics::default(), seen: BTreeSet::new(), allows_shell: false }
     }
 
     /// The file's tree, checked against `shape`. None if it isn't TOML, with a diagnostic for each syntax error.
@@ -50,6 +53,14 @@ impl<'a> FileReader<'a> {
     /// Adds an error: the file can't be played.
     pub fn error(&mut self, span: Span, message: impl Into<String>) {
         self.report(span, message.into(), Severity::Error);
+    }
+
+    /// Names a line of `sh` in an error, unless the file may run programs.
+    pub fn require_shell_consent(&mut self, span: Span, script: &str) {
+        if !self.allows_shell {
+            let script = escape_control_chars(script.trim());
+            self.error(span, format!("this runs `{script}` in a shell; if you trust the file, pass --allow-shell"));
+        }
     }
 
     /// Adds a warning: the file can be played, but may not mean this.

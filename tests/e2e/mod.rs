@@ -11,6 +11,7 @@ mod engines;
 mod exam;
 mod export;
 mod fetch;
+mod goals;
 mod masters;
 mod options_and_limits;
 mod pty;

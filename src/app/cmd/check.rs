@@ -13,7 +13,7 @@ pub fn run(common: &GlobalOptions, files: &[String]) -> Result<u8> {
     let mut code = exit::OK;
     let mut rows = Vec::new();
     for file in files {
-        let diagnostics = match scenario::load_and_check(file) {
+        let diagnostics = match scenario::load_and_check(file, common.consent()) {
             Ok(found) => found,
             // A file that isn't UTF-8 gets a diagnostic with a position, too.
             Err(LoadError::Invalid(diagnostics)) => diagnostics,

@@ -20,7 +20,8 @@ pub async fn run(common: &GlobalOptions, lessons: &[String], length: Option<Dura
         bail!(UsageError(why.to_owned()));
     }
     // Reject an unreadable lesson now rather than in the middle of the class.
-    let minutes = |name: &String| Ok((name.clone(), scenario::load(name)?.minutes.unwrap_or(DEFAULT_MINUTES).into()));
+    let load = |name: &str| scenario::load_with(name, scenario::Edition::default(), common.consent());
+    let minutes = |name: &String| Ok((name.clone(), load(name)?.minutes.unwrap_or(DEFAULT_MINUTES).into()));
     let lessons = lessons.iter().map(minutes).collect::<Result<Vec<(String, u64)>, LoadError>>()?;
     let mode = RunMode::from_args(common, headless);
     let started = Instant::now();

@@ -20,7 +20,8 @@ use crate::scenario::{self, SHIPPED, Scenario};
 pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: Option<&Path>) -> Result<u8> {
     let all = || SHIPPED.iter().map(|(name, _)| *name).collect();
     let names: Vec<&str> = if lessons.is_empty() { all() } else { lessons.iter().map(String::as_str).collect() };
-    let lessons = names.iter().map(|name| scenario::load(name)).collect::<Result<Vec<_>, _>>()?;
+    let load = |name: &&str| scenario::load_with(name, scenario::Edition::default(), common.consent());
+    let lessons = names.iter().map(load).collect::<Result<Vec<_>, _>>()?;
     fs::create_dir_all(dir).wrap_err_with(|| format!("can't create {}", dir.display()))?;
     let (mut written, mut worst) = (Vec::new(), exit::OK);
     for (name, lesson) in names.into_iter().zip(lessons) {

@@ -47,7 +47,7 @@ impl Command {
 
     /// Whether it is something that people also do on a server of their own, and whose effect the lab can't foresee.
     pub fn is_by_hand(&self) -> bool {
-        self.sql().is_some()
+        self.sql().is_some() || self.shell_script().is_some()
     }
 
     /// Whether it lets the lab change the cluster. Commands for the clients don't, except for their `synchronous_commit`.

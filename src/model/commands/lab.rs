@@ -130,7 +130,7 @@ impl CommandHandler for C {
             Self::Reset => Action::Reset(model.shared.topology.clone()),
             Self::Sql(sql) => {
                 let opens = sql.session.as_ref().is_some_and(|name| !model.shared.has_session(name));
-                Action::Sql { sql, opens, lesson: origin == CommandOrigin::Script }
+                Action::Sql { sql, opens, lesson: model.shared.has_lesson_rights(origin) }
             }
         }))
     }
@@ -176,7 +176,11 @@ impl CommandHandler for C {
         match (self, ended.outcome) {
             (Self::Verify, _) => describe_verdict(model),
             (Self::Sql(Sql { node, .. }), OpOutput::Sql(result)) => match &result.error {
-                Some((state, message)) => (Tone::Bad, format!("{node} refused: {message} (SQLSTATE {state})")),
+                Some((state, message)) => {
+                    let is_limited = state == "42501" && model.shared.has_lesson_rights(CommandOrigin::User);
+                    let hint = if is_limited { "; in this lesson file, superuser SQL needs --allow-shell" } else { "" };
+                    (Tone::Bad, format!("{node} refused: {message} (SQLSTATE {state}){hint}"))
+                }
                 None => (Tone::Plain, format!("{node} answers: {}", summarize_answer(result))),
             },
             (Self::Reset, _) => {

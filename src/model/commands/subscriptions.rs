@@ -116,7 +116,7 @@ impl CommandHandler for C {
                 text: text.clone(),
                 nodes: subscribed_primaries(model.view()),
                 placed: all_subscriptions(model.view())?,
-                lesson: origin == CommandOrigin::Script,
+                lesson: model.shared.has_lesson_rights(origin),
             },
             Self::ConflictPolicy(policy) => {
                 Action::SetConflictPolicy { nodes: subscribed_primaries(model.view()), policy: *policy }

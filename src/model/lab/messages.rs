@@ -331,6 +331,8 @@ pub enum Msg {
     Queried(QueryRun, Result<String, String>),
     /// What the shop has done so far in its trial.
     Shop(ShopActivity),
+    /// The user has opened a shell on a node. What is done there shows only in the samples.
+    ShellOpened,
     /// An operation ended.
     Done(OpId, OpOutcome),
     /// A message from the clients of the group with this number; without this wrapper it is from the first group's.

@@ -27,6 +27,7 @@ pub fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
         | Msg::Command(..)
         | Msg::Play(_)
         | Msg::Queried(..)
+        | Msg::ShellOpened
         | Msg::Graded(..)
         | Msg::Shop(_)
         | Msg::Phase(None, _)

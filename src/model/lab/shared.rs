@@ -130,6 +130,11 @@ impl Shared {
         matches!((origin, &self.exam), (CommandOrigin::External(_), Some((_, Grade::Running, _))))
     }
 
+    /// Whether SQL from this origin runs as the lesson's role, and not as superuser.
+    pub fn has_lesson_rights(&self, origin: CommandOrigin) -> bool {
+        origin == CommandOrigin::Script || self.lesson().is_some_and(|lesson| lesson.limits_learner_sql)
+    }
+
     /// The lesson that plays, or the one that was left.
     pub fn lesson(&self) -> Option<&Script> {
         self.script.as_ref().or(self.suspended_script.as_ref())

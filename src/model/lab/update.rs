@@ -21,6 +21,7 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
         Msg::Command(command, origin) => on_command(lab, command, origin),
         Msg::Play(key) => playing::handle_playback_key(lab, key),
         Msg::Queried(run, answer) => playing::on_goal_answer(lab, run, answer),
+        Msg::ShellOpened => playing::on_shell_opened(lab),
         Msg::Observed(Observation::Disk(free)) => disk::record_free_space(lab, free),
         Msg::Of(group, msg) if group < lab.group_count() => lab.with_group(group, |model| apply_to_group(model, *msg)),
         Msg::Done(id, OpOutcome { result: Ok(up @ OpOutput::BroughtUp { .. }), steps }) => {
@@ -147,7 +148,9 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         }
         Msg::Tick => observations::run_periodic_checks(model),
         Msg::Stalled(ms) => observations::on_replab_stalled(model, ms),
-        Msg::Open(_) | Msg::Command(..) | Msg::Play(_) | Msg::Queried(..) | Msg::Of(..) => Vec::new(),
+        Msg::Open(_) | Msg::Command(..) | Msg::Play(_) | Msg::Queried(..) | Msg::ShellOpened | Msg::Of(..) => {
+            Vec::new()
+        }
     }
 }
 

@@ -14,7 +14,7 @@ mod your_turn;
 
 pub use goal_queries::on_goal_answer;
 pub use reader::handle_playback_key;
-pub use your_turn::on_user_command;
+pub use your_turn::{on_shell_opened, on_user_command};
 
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::Effect;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::{Command, CompareCommand, ProcessEffect};
+use crate::model::commands::{Command, CompareCommand, ProcessEffect, SubscriptionCommand};
 use crate::model::lessons::condition::Condition;
 use crate::model::nodes::topology::Topology;
 use crate::model::work::comparison::ComparisonSubject;
@@ -142,6 +142,9 @@ pub struct Script {
     /// Whether the learner may have changed the cluster in a way that the lesson didn't plan, since the last rebuild or goal.
     #[serde(default, skip_serializing_if = "is_default")]
     pub learner_acted: bool,
+    /// Whether the learner's SQL has only the lesson's rights: an untrusted file could have left a function or trigger for a superuser to run.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub limits_learner_sql: bool,
     /// Whether the lab shows its own solution for the current goal.
     #[serde(default)]
     #[serde(rename = "shows_way")]
@@ -205,6 +208,15 @@ impl Script {
                 || command.link_fault().is_some_and(|(_, which)| which.includes_node_to_node_link(nodes()))
         };
         topology.needs_relays() || self.required_commands().any(between)
+    }
+
+    /// Whether any of its steps sends SQL of its own.
+    pub fn has_own_sql(&self) -> bool {
+        let is_sql = |command: &Command| {
+            let command = command.split_group().1;
+            command.sql().is_some() || matches!(command, Command::Subscriptions(SubscriptionCommand::Ddl(_)))
+        };
+        self.steps.iter().any(|s| s.query().is_some() || !s.queries.is_empty() || s.commands().iter().any(is_sql))
     }
 
     /// Whether it freezes nodes.

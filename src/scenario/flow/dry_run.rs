@@ -220,9 +220,13 @@ impl DryRun {
                 self.knows_primary &= self.lab.groups.iter().all(|group| group.primary.as_ref() != Some(&node));
                 self.modify_node(&node, |node| node.sample = None);
             }
-            Action::Shell { node, .. } => {
+            // A script reaches the other nodes, too.
+            Action::Shell { .. } => {
                 self.mark_primary_unknown();
-                self.mark_node_unknown(&node);
+                let names: Vec<NodeName> = self.node_names().cloned().collect();
+                for name in &names {
+                    self.mark_node_unknown(name);
+                }
             }
             Action::Replay { node, pause } => self.assume_replay_paused(&node, pause),
             _ => {}

@@ -39,6 +39,12 @@ impl StepParser<'_, '_> {
                     "the learner gives one command at a time: `you` belongs to a `do` with one, unless it has `done`";
                 self.reader.error(span.clone(), why);
             }
+            None if step.by_learner && step.commands().iter().any(|command| command.shell_script().is_some()) => {
+                self.reader.warning(
+                    span.clone(),
+                    "the lab can't see what is typed in a shell: say in `done` what it leads to",
+                );
+            }
             _ => {}
         }
     }
@@ -66,19 +72,30 @@ impl StepParser<'_, '_> {
         tables.iter().take(QUERIES_MAX).filter_map(|query| self.parse_goal_query(query)).unzip()
     }
 
-    /// Missing fields were already reported by `check_shape`.
+    /// A missing node was already reported by `check_shape`.
     fn parse_goal_query(&mut self, query: &TomlTable<'_>) -> Option<(GoalQuery, Span)> {
         let name = query.text("name").and_then(|name| self.expand_vars(name)).map(|name| name.text);
-        let sql = self.expand_vars(query.text("sql")?)?;
-        if sql.text.trim().is_empty() {
-            self.reader.error(sql.span, "there is no SQL here");
+        let (text, value, in_shell) = match (query.text("sql"), query.value("value"), query.text("shell")) {
+            (Some(sql), Some(value), None) => (sql, table::scalar_as_sql_text(value)?, false),
+            (None, None, Some(script)) => (script, "yes".to_owned(), true),
+            _ => {
+                self.reader
+                    .error(query.heading.clone(), "a goal's query needs `value` and `sql`, or else `shell` alone");
+                return None;
+            }
+        };
+        let SpannedText { text, span } = self.expand_vars(text)?;
+        if text.trim().is_empty() {
+            self.reader.error(span, "there is nothing to run here");
             return None;
         }
+        if in_shell {
+            self.reader.require_shell_consent(span.clone(), &text);
+        }
         let value =
-            SpannedText { text: table::scalar_as_sql_text(query.value("value")?)?, span: query.value_span("value")? };
-        let value = self.expand_vars(value)?.text;
+            self.expand_vars(SpannedText { text: value, span: query.value_span("value").unwrap_or(span) })?.text;
         let on = self.expand_vars(query.text("on")?)?;
         let (node, span) = self.reader.parse(on)?;
-        Some((GoalQuery { name, node, sql: sql.text.trim().to_owned(), value }, span))
+        Some((GoalQuery { name, node, text: text.trim().to_owned(), in_shell, value }, span))
     }
 }

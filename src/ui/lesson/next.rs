@@ -4,8 +4,9 @@ use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
+use crate::model::commands::Command;
 use crate::model::commands::admit::check_admission;
-use crate::model::lessons::script::{Script, StepKind, StepProgress};
+use crate::model::lessons::script::{Script, Step, StepKind, StepProgress};
 use crate::model::{Model, Stamp};
 use crate::ui::bindings::binding::KeyCategory;
 use crate::ui::bindings::instructions::{binding_by_label, instructions_for};
@@ -44,6 +45,10 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
                 theme,
             );
         }
+        let commands = script.current_step().filter(|_| script.is_learners_turn()).map_or(&[][..], Step::commands);
+        if commands.len() > 1 || commands.iter().any(|command| command.shell_script().is_some()) {
+            return typing_lines(commands, script, width, theme);
+        }
         if let Some(wanted) = script.expected_command() {
             let how = instructions_for(wanted, model, view);
             let why_not = || check_admission(model, wanted).err().filter(|_| !wanted.targets_other_group(model));
@@ -68,6 +73,30 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
         badged_lines(Span::styled("Try ", theme.strong), &format!("`{}`{on}: {}", row.keys[0], row.help), width, theme)
     });
     lines.push(progress_line(script, model, width, view));
+    lines
+}
+
+/// The commands that the learner is to type, each after the prompt of its place: a node's shell, or the lab's `:`.
+fn typing_lines(commands: &[Command], script: &Script, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+    let has_shell = commands.iter().any(|command| command.shell_script().is_some());
+    let how = match binding_by_label("shell") {
+        _ if !has_shell => "type this".to_owned(),
+        Some(row) => format!("select the node, press `{}` and type", row.keys[0]),
+        None => "type this in `replab shell NODE`".to_owned(),
+    };
+    let space = script.interfering_command.as_ref().map_or_else(
+        || "Space: the lab does it".to_owned(),
+        |own| format!("Or `Space` resets the lab to before `{own}`"),
+    );
+    let mut lines =
+        badged_lines(widgets::badge("Your turn", theme.badge_good), &format!(" {how}. {space}"), width, theme);
+    for command in commands {
+        let (prompt, text) = match (command.shell_script(), command.facts().names.first()) {
+            (Some(text), Some(node)) => (format!("{node}$ "), text.to_owned()),
+            _ => (":".to_owned(), command.to_string()),
+        };
+        lines.extend(prose::wrap_spans(&[Span::styled(prompt, theme.dim), Span::styled(text, theme.key)], width, 4));
+    }
     lines
 }
 

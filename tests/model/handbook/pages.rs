@@ -90,7 +90,7 @@ fn step_text(script: &Script, step: &Step) -> String {
         }
         StepKind::Reveal(of) => script.question_at_step(*of).map_or(String::new(), answered),
         StepKind::Goal { conditions, .. } => {
-            let goal = step.queries.iter().map(|q| format!("`{}` on {} gives `{}`", q.sql, q.node, q.value));
+            let goal = step.queries.iter().map(|q| format!("`{}` on {} gives `{}`", q.text, q.node, q.value));
             let goal = goal.chain(conditions.iter().map(|c| format!("`{}`", c.text))).collect::<Vec<_>>().join(" and ");
             let hints = if step.hints.is_empty() { String::new() } else { collapsed("Hints", &numbered(&step.hints)) };
             format!("\nThe goal is reached when {goal}.\n{hints}")

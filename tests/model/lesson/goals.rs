@@ -7,7 +7,7 @@ use replab::model::lab::messages::{Msg, OpOutput, Playback};
 use replab::model::nodes::sample::NodeState;
 use replab::model::nodes::sql_result::SqlResult;
 use replab::model::work::verdict::Verification;
-use replab::scenario;
+use replab::scenario::{self, Consent, Edition};
 
 use super::{Lab, name, rows};
 
@@ -229,4 +229,50 @@ fn failure_without_interference_stays_a_failure() {
     lab.wait_ms(50);
     assert_eq!(lab.script().fatal_step_index(), Some(1));
     assert!(!lab.actions.iter().any(|(_, action)| matches!(action, Action::Reset(_))));
+}
+
+#[test]
+fn opening_a_shell_counts_as_interference() {
+    let mut lab = Lab::live(&turn("do = \"sql p INSERT INTO t VALUES (1)\""), true);
+    lab.msg(Msg::ShellOpened);
+    lab.key(Playback::Next);
+    lab.refuse_sql();
+    lab.wait_ms(50);
+    lab.complete_reset();
+}
+
+#[test]
+fn check_assumes_nothing_after_a_shell_step() {
+    for (before, after) in [
+        ("\"stop s1\"", "\"stop s1\""),
+        ("\"pause\"", "\"start s1\""),
+        ("\"pause\"", "\"replay resume s2\""),
+        ("\"kill p\"", "\"rejoin p\""),
+        ("\"add s3 empty\"", "\"follow s2 s3\", \"promote s3\""),
+    ] {
+        let parse = |between: &str| {
+            let text = format!("title = \"T\"\nsummary = \"S\"\n[[step]]\ndo = [{before}, {between}{after}]");
+            scenario::parse_with("t", &text, Edition::default(), Consent::Given).map(drop).map_err(|e| e.to_string())
+        };
+        assert_eq!(parse("\"shell s1 true\", "), Ok(()), "{before}, {after}");
+    }
+}
+
+/// A file could leave a trigger that runs a program when the learner, a superuser, writes a row.
+#[test]
+fn learners_sql_has_no_more_rights_than_an_untrusted_lesson_with_sql() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let is_superuser = |steps: &str, consent| {
+        std::fs::write(file.path(), format!("title = \"T\"\nsummary = \"S\"\n{steps}")).unwrap();
+        let mut lab = Lab::live(steps, true);
+        let loaded = scenario::load_with(file.path().to_str().unwrap(), Edition::default(), consent).unwrap();
+        lab.model.shared.script.as_mut().unwrap().limits_learner_sql = loaded.script.limits_learner_sql;
+        lab.asked("sql p SELECT 1");
+        matches!(lab.answer(SqlResult::default()), Action::Sql { lesson: false, .. })
+    };
+    let with_sql = turn("do = \"sql p SELECT 1\"");
+    assert!(!is_superuser(&with_sql, Consent::Withheld));
+    assert!(is_superuser(&with_sql, Consent::Given));
+    assert!(is_superuser(&turn("do = \"pause\""), Consent::Withheld));
+    assert!(!scenario::load("50").unwrap().script.limits_learner_sql);
 }

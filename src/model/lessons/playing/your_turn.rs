@@ -3,6 +3,7 @@
 
 use crate::model::commands::Command;
 use crate::model::lab::journal::Tone;
+use crate::model::lab::messages::Effect;
 use crate::model::lessons::playing::LessonRunner;
 use crate::model::lessons::script::StepProgress;
 use crate::model::{Group, Lab, OpId};
@@ -35,6 +36,14 @@ pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Opt
             playing.record_deviation(command, undo);
         }
     }
+}
+
+/// From now on the learner may change the cluster unseen.
+pub fn on_shell_opened(lab: &mut Lab) -> Vec<Effect> {
+    if let Some(script) = &mut lab.shared.script {
+        script.learner_acted = true;
+    }
+    Vec::new()
 }
 
 impl LessonRunner<'_> {

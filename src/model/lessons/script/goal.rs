@@ -16,8 +16,12 @@ pub struct GoalQuery {
     pub name: Option<String>,
     /// The node that runs it.
     pub node: NodeName,
-    /// It runs read-only, as the lesson's role.
-    pub sql: String,
+    /// SQL, which runs read-only as the lesson's role; or a line of `sh`.
+    #[serde(alias = "sql")]
+    pub text: String,
+    /// Whether it is a line of `sh`. Its value is "yes" if it exits with 0, else "no".
+    #[serde(default)]
+    pub in_shell: bool,
     /// The one value that it must give, as text.
     pub value: String,
 }
@@ -68,7 +72,7 @@ impl GoalQuery {
             let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
             line.char_indices().nth(ANSWER_CHARS).map_or(line.clone(), |(at, _)| format!("{}…", &line[..at]))
         };
-        let name = self.name.clone().unwrap_or_else(|| format!("{} on {}", clip(&self.sql), self.node));
+        let name = self.name.clone().unwrap_or_else(|| format!("{} on {}", clip(&self.text), self.node));
         let current = match reading.and_then(|r| r.answer.as_ref()) {
             None => "unknown".to_owned(),
             Some((_, Ok(value))) => clip(value),
