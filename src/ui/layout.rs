@@ -73,10 +73,10 @@ pub(super) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayo
             all.place_panel(Panel::Cluster, body);
         }
         _ if view.zoom || view.large => all.place_panel(view.focus, body),
-        _ if view.shown_shell().is_some() => all.lay_out_with_shell(body),
         _ if lesson && matches!(view.focus, Panel::Cluster | Panel::Lesson) && shows_recipe(model) => {
             all.lay_out_recipe(body);
         }
+        _ if view.shown_shell().is_some() => all.lay_out_with_shell(body),
         (110.., 30..) => all.lay_out_wide(body),
         (78.., 20..) if lesson => all.lay_out_medium_with_lesson(body),
         (78.., 20..) => all.lay_out_medium(body),
