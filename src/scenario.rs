@@ -111,6 +111,9 @@ shipped![
     "55-reads-never-go-back",
     "56-the-shop-stays-with-the-old-primary",
     "57-the-shop-waits-for-an-answer",
+    "58-build-a-synchronous-standby",
+    "59-fail-over-by-hand",
+    "60-publish-and-subscribe",
 ];
 
 /// The shipped lesson after this one.

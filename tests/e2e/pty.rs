@@ -1,5 +1,6 @@
 //! The whole program in a pseudo-terminal, on real PostgreSQL. Nothing of the lab may be left afterwards, however the program ended.
 
+mod by_hand;
 mod exit;
 mod jobs;
 mod leftovers;
