@@ -91,7 +91,8 @@ pub async fn open_link_to_upstream(
 pub async fn open_link_for_shell(lab: &Context<impl Nodes>, node: &NodeName, other: &NodeName) -> Result<Upstream> {
     lock_ignoring_poison(&lab.network.of_shells).insert(replication_link_ends(node, other));
     let to = prepare_link_to_upstream(lab, node, other).await?;
-    if let Some(link) = find_link_between(lab, node, other).filter(|link| !link.has_target()) {
+    let link = find_link_between(lab, node, other).inspect(|link| link.require_tcp());
+    if let Some(link) = link.filter(|link| !link.has_target()) {
         let _guard = lab.network.dialling.lock().await;
         link.set_target(current_address(lab, other).await.unwrap_or(DialTarget::Down));
         link.relay.wait_for_faults_applied().await;

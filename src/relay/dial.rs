@@ -2,7 +2,7 @@
 //! (docs/decisions/04-links.md). The server shows such a connection as local, with `client_addr` NULL.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -39,6 +39,14 @@ impl From<SocketAddr> for DialTarget {
 pub(super) type UpstreamStream = Either<TcpStream, Either<UnixStream, Tunnel>>;
 
 impl DialTarget {
+    /// The same server by TCP. The name of PostgreSQL's Unix socket ends with its port.
+    #[must_use]
+    pub fn into_tcp(self) -> Self {
+        let Self::Unix(path) = &self else { return self };
+        let port = path.extension().and_then(|port| port.to_str()?.parse::<u16>().ok());
+        port.map_or(self, |port| Self::Tcp((Ipv4Addr::LOCALHOST, port).into()))
+    }
+
     async fn connect(&self) -> io::Result<UpstreamStream> {
         Ok(match self {
             Self::Tcp(address) => UpstreamStream::Left(connect_tcp(*address).await?),

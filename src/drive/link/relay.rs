@@ -1,6 +1,7 @@
 //! The relay of one link, and the faults and distances that it applies.
 
 use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::watch;
 
@@ -19,12 +20,13 @@ pub type LinkEnds = (LinkEnd, LinkEnd);
 pub struct Link {
     pub relay: Relay,
     upstream: watch::Sender<Option<DialTarget>>,
+    needs_tcp: AtomicBool,
 }
 
 impl Link {
     pub fn start(site: impl Into<RelaySite>) -> Result<Self> {
         let (upstream, address) = watch::channel(None);
-        Ok(Self { relay: Relay::listen_at(site, address)?, upstream })
+        Ok(Self { relay: Relay::listen_at(site, address)?, upstream, needs_tcp: AtomicBool::new(false) })
     }
 
     /// A relay for clients, at any port of this machine.
@@ -32,7 +34,17 @@ impl Link {
         Self::start(ListenAddress::on_loopback((Ipv4Addr::LOCALHOST, 0).into()))
     }
 
+    /// Reaches the upstream by TCP from now on, so that the `host` lines that a user writes into its `pg_hba.conf` apply.
+    pub fn require_tcp(&self) {
+        self.needs_tcp.store(true, Ordering::Relaxed);
+        self.upstream.send_if_modified(|target| {
+            let tcp = target.clone().map(DialTarget::into_tcp);
+            std::mem::replace(target, tcp.clone()) != tcp
+        });
+    }
+
     pub fn set_target(&self, address: DialTarget) {
+        let address = if self.needs_tcp.load(Ordering::Relaxed) { address.into_tcp() } else { address };
         self.upstream.send_if_modified(|before| before.replace(address.clone()) != Some(address));
     }
 
