@@ -83,6 +83,7 @@ fn every_learner_action_is_explained() {
             let drawn = picture(&model, &view(), (80, 24));
             let (reported, asked) = (words(&drawn), step.commands()[0].to_string());
             let asked = asked.split_whitespace().take(2).collect::<Vec<_>>().join(" ");
+            let asked = asked.strip_prefix("shell ").map_or_else(|| asked.clone(), |node| format!("{node}$ "));
             let is_sql = asked.starts_with("sql ");
             if !reported.contains("Your turn")
                 || !(is_sql || reported.contains(&asked))

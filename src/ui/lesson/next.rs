@@ -47,7 +47,7 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
         }
         let commands = script.current_step().filter(|_| script.is_learners_turn()).map_or(&[][..], Step::commands);
         if commands.len() > 1 || commands.iter().any(|command| command.shell_script().is_some()) {
-            return typing_lines(commands, script, width, theme);
+            return typing_lines(commands, script, width, view);
         }
         if let Some(wanted) = script.expected_command() {
             let how = instructions_for(wanted, model, view);
@@ -77,7 +77,8 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
 }
 
 /// The commands that the learner is to type, each after the prompt of its place: a node's shell, or the lab's `:`.
-fn typing_lines(commands: &[Command], script: &Script, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+fn typing_lines(commands: &[Command], script: &Script, width: usize, view: &View) -> Vec<Line<'static>> {
+    let theme = &view.theme;
     let has_shell = commands.iter().any(|command| command.shell_script().is_some());
     let how = match binding_by_label("shell") {
         _ if !has_shell => "type this".to_owned(),
@@ -88,8 +89,12 @@ fn typing_lines(commands: &[Command], script: &Script, width: usize, theme: &The
         || "Space: the lab does it".to_owned(),
         |own| format!("Or `Space` resets the lab to before `{own}`"),
     );
-    let mut lines =
-        badged_lines(widgets::badge("Your turn", theme.badge_good), &format!(" {how}. {space}"), width, theme);
+    let text = match (view.focused_shell(), commands.first().and_then(|c| c.facts().names.into_iter().next())) {
+        (Some(shell), Some(node)) if has_shell && shell.node == node => " type this in the shell".to_owned(),
+        (Some(_), _) => format!(" press `Ctrl-]`, then {how}"),
+        (None, _) => format!(" {how}. {space}"),
+    };
+    let mut lines = badged_lines(widgets::badge("Your turn", theme.badge_good), &text, width, theme);
     for command in commands {
         let (prompt, text) = match (command.shell_script(), command.facts().names.first()) {
             (Some(text), Some(node)) => (format!("{node}$ "), text.to_owned()),

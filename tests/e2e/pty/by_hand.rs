@@ -22,7 +22,7 @@ fn code_lines(text: &str) -> Vec<&str> {
 fn commands(lines: &[&str]) -> Vec<(String, String)> {
     let split = |command: &[&str]| {
         let (node, typed) = command[0].split_once("$ ").unwrap();
-        (node.to_owned(), [&[typed], &command[1..]].concat().join("\r"))
+        (node.to_owned(), [&[typed][..], &command[1..]].concat().join("\r"))
     };
     lines.chunk_by(|line, _| line.ends_with('\\')).map(split).collect()
 }
