@@ -14,7 +14,7 @@ use crate::support::harness::{Harness, name};
 /// Plays this many steps on a lab with one primary and its standbys, and closes it. Every fourth step is a promotion.
 pub async fn assert_lab_follows<R: Runtime>(harness: Harness<R>, seed: u64, steps: u32) {
     let upstreams =
-        harness.model().nodes.iter().map(|n| (n.name.to_string(), n.upstream.as_ref().map(ToString::to_string)));
+        harness.model().group.nodes.iter().map(|n| (n.name.to_string(), n.upstream.as_ref().map(ToString::to_string)));
     let upstreams = upstreams.collect();
     let mut run = Run { harness, rng: XorShiftRng::seed_from_u64(seed), upstreams, renamed: BTreeSet::new(), seed };
     for step in 0..steps {
