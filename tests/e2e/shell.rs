@@ -110,6 +110,8 @@ fn server_started_by_hand_obeys_the_lab(env: &TestEnv) {
     order(env, "thaw s1");
     sh(env, "s1", "pg_ctl restart; pg_ctl reload; pg_controldata");
     order(env, "kill s1");
+    sh(env, "s1", "pg_ctl start");
+    order(env, "kill s1");
     assert!(!answers());
     assert_eq!(try_sh(env, "s1", "pg_ctl status").status.code(), Some(3));
 

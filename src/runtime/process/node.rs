@@ -198,7 +198,15 @@ impl ProcessNode {
                 "processes of an earlier server are still there",
             ));
         }
+        self.remove_socket_lock();
         Ok(())
+    }
+
+    /// The socket has a lock file too, which may name a killed server that nobody has waited for yet. Call it only when no server runs.
+    fn remove_socket_lock(&self) {
+        if let Some(socket) = self.socket() {
+            drop(std::fs::remove_file(socket.with_added_extension("lock")));
+        }
     }
 
     /// Runs blocking work on the data directory.
@@ -279,6 +287,7 @@ impl ProcessNode {
         self.frozen.store(false, Ordering::Relaxed);
         if gone && self.has_shell.initialized() {
             self.with_data_dir(&what, tree::clear_lock_of_zombie).await?;
+            self.remove_socket_lock();
         }
         *killed = gone && noticed;
         if *killed { Ok(()) } else { Err(runtime_error(what, "some processes are still there")) }
