@@ -162,7 +162,8 @@ fn lessons_with_released_field_names_parse_identically() {
             released = released.replace(&format!("\n{standard} = "), &format!("\n{alias} = "));
         }
         if released != *text {
-            let [old, new] = [released.as_str(), text].map(|text| scenario::parse(name, text).unwrap());
+            let parse = |text| scenario::parse_with(name, text, scenario::Edition::default(), scenario::Consent::Given);
+            let [old, new] = [released.as_str(), text].map(|text| parse(text).unwrap());
             assert!(old.script.steps == new.script.steps && old.topology == new.topology, "{name}");
         }
     }

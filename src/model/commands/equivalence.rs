@@ -3,7 +3,7 @@
 use crate::model::commands::checks::is_streaming;
 use crate::model::commands::{
     Command, HandoverCommand, LabCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction, RuleCommand,
-    WorkloadCommand,
+    SubscriptionCommand, WorkloadCommand,
 };
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::{Lab, Model, Node, NodeName, Stamp};
@@ -48,6 +48,11 @@ impl Command {
     /// Whether it is something that people also do on a server of their own, and whose effect the lab can't foresee.
     pub fn is_by_hand(&self) -> bool {
         self.sql().is_some() || self.shell_script().is_some()
+    }
+
+    /// Whether it has SQL that its author wrote.
+    pub fn carries_sql(&self) -> bool {
+        matches!(self.split_group().1, Self::Lab(LabCommand::Sql(_)) | Self::Subscriptions(SubscriptionCommand::Ddl(_)))
     }
 
     /// Whether it lets the lab change the cluster. Commands for the clients don't, except for their `synchronous_commit`.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::commands::{Command, CompareCommand, ProcessEffect, SubscriptionCommand};
+use crate::model::commands::{Command, CompareCommand, ProcessEffect};
 use crate::model::lessons::condition::Condition;
 use crate::model::nodes::topology::Topology;
 use crate::model::work::comparison::ComparisonSubject;
@@ -212,11 +212,8 @@ impl Script {
 
     /// Whether any of its steps sends SQL of its own.
     pub fn has_own_sql(&self) -> bool {
-        let is_sql = |command: &Command| {
-            let command = command.split_group().1;
-            command.sql().is_some() || matches!(command, Command::Subscriptions(SubscriptionCommand::Ddl(_)))
-        };
-        self.steps.iter().any(|s| s.query().is_some() || !s.queries.is_empty() || s.commands().iter().any(is_sql))
+        let has_sql = |step: &Step| step.commands().iter().any(Command::carries_sql);
+        self.steps.iter().any(|s| s.query().is_some() || !s.queries.is_empty() || has_sql(s))
     }
 
     /// Whether it freezes nodes.
