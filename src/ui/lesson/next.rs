@@ -164,7 +164,7 @@ fn open_goal_line(script: &Script, width: usize, theme: &Theme) -> Line<'static>
     let solution = if script.can_show_solution() { "   H: a solution" } else { "" };
     let text = match script.current_step() {
         _ if width < 60 => "",
-        Some(step) if step.shell_only => " until the goal is reached, with shell and SQL only",
+        Some(step) if step.shell_only => " until the goal is reached, by shell and SQL",
         _ => " until the goal is reached   : types a command",
     };
     prompt_line("Your turn", text, if has_hints_left(script) { "   H: a hint" } else { solution }, theme)
