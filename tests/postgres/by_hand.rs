@@ -81,7 +81,6 @@ async fn sql_promotion_repointing_and_rule_are_followed<R: Runtime>(mut harness:
     until_more_writes(&mut harness).await;
     assert_nothing_is_lost(&mut harness).await;
     let journal = harness.journal();
-    println!("{journal}");
     assert!(journal.contains("the rule on p is FIRST 2 (s1, s2) now"), "{journal}");
     assert!(journal.contains("s2 is set to follow s1, as application_name other, without a slot"), "{journal}");
     assert!(!journal.contains("is a primary too"), "{journal}");
@@ -125,7 +124,6 @@ async fn a_standby_built_from_nothing_is_like_any_other<R: Runtime>(mut harness:
     until_more_writes(&mut harness).await;
     assert_nothing_is_lost(&mut harness).await;
     let journal = harness.journal();
-    println!("{journal}");
     assert!(journal.contains("s3 is set to follow p, as application_name p, without a slot"), "{journal}");
     assert!(
         journal.contains("s3 has started from a base backup") && !journal.contains("doesn't guarantee"),
@@ -167,7 +165,6 @@ async fn a_failover_and_a_rewind_in_the_shell_are_followed<R: Runtime>(mut harne
     until_more_writes(&mut harness).await;
     assert_nothing_is_lost(&mut harness).await;
     let journal = harness.journal();
-    println!("{journal}");
     assert_eq!(journal.matches("p was shut down cleanly, by hand").count(), 2, "{journal}");
     assert!(journal.contains("p was rewound by pg_rewind") && !journal.contains("went down unexpectedly"), "{journal}");
     harness.close().await;
@@ -180,7 +177,7 @@ async fn a_subscription_between_two_servers_is_followed<R: Runtime>(mut harness:
     harness.command("remove s2").await;
     harness.command("add x fresh").await;
     for node in ["p", "x"] {
-        harness.psql(node, "CREATE TABLE t (id int PRIMARY KEY)").await;
+        harness.psql(node, "CREATE TABLE public.t (id int PRIMARY KEY)").await;
     }
     harness.psql("p", "CREATE PUBLICATION pub FOR TABLE t; INSERT INTO t VALUES (1)").await;
     let connection = "host=$P_HOST port=$P_PORT user=replab dbname=lab passfile=$PGPASSFILE";
@@ -201,7 +198,6 @@ async fn a_subscription_between_two_servers_is_followed<R: Runtime>(mut harness:
     harness.until_true("no subscription", is("none")).await;
     assert_nothing_is_lost(&mut harness).await;
     let journal = harness.journal();
-    println!("{journal}");
     for text in ["x subscribes to p: sub", "sub on x fails", "sub on x is disabled", "sub on x is dropped"] {
         assert!(journal.contains(text), "{text}\n{journal}");
     }

@@ -279,7 +279,10 @@ fn report_rule_change(model: &mut ModelMut, name: &NodeName, before: Option<&Sam
     let text = match rule.trim() {
         "" => format!("the rule on {name} is off now: commits return when {name} has flushed them"),
         rule if model.write_target_name() == Some(name) => {
-            format!("the rule on {name} is {rule} now. {}", view.describe_rule())
+            let renamed = view.standbys_of(name).filter(|n| !n.connects_as(n.name.as_str()));
+            let aliases: Vec<String> =
+                renamed.map(|n| format!(" The standby {} connects as {}.", n.name, n.application_name())).collect();
+            format!("the rule on {name} is {rule} now. {}{}", view.describe_rule(), aliases.concat())
         }
         rule => format!("the rule on {name} is {rule} now"),
     };
