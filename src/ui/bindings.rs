@@ -73,7 +73,7 @@ pub const TABLE: &[KeyBinding] = &[
         .hint(16)
         .help("run SQL on it"),
     Node.new_binding(&[C('$')], "shell", Send(super::shell::open_on_selected_node))
-        .hint(10)
+        .hint(11)
         .help("a shell on it, in a pane; Ctrl-] leaves the shell running"),
     Node.new_binding(&[C('e')], "files", Send(FilesWindow::open))
         .help("which lines of its files differ from PostgreSQL's defaults, and what each means"),

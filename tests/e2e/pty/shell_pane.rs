@@ -88,11 +88,11 @@ fn editor_works_in_the_pane() {
     let mut terminal = sandbox(&env, SMALL);
     enter(&mut terminal, "p");
     terminal.keys("printf 'first\\nsecond\\n' > $PGDATA/note; clear; vi $PGDATA/note\r");
-    terminal.until_text("second\n~");
+    terminal.until("the file", |screen| screen.split_once("\nsecond")?.1.contains("\n~").then_some(()));
     for keys in ["\x1b[B", "A", " line", "\x1b", ":wq\r"] {
         terminal.keys(keys);
     }
-    terminal.until_no("\n~\n~");
+    terminal.until_no("\n~");
     terminal.keys("tr '\\n' + < $PGDATA/note\r");
     terminal.until_text("first+second line+");
     terminal.keys(LEAVE);
@@ -115,7 +115,9 @@ fn viewers_and_recordings_never_get_the_pane() {
     terminal.keys(LEAVE);
     terminal.until_text("Esc hides");
     terminal.keys("t");
-    terminal.until_no("PRIVATE");
+    terminal.until_text("◀ the past");
+    terminal.keys("\x1b[F");
+    terminal.until("a past without the pane", |s| (s.contains("Cluster") && !s.contains("PRIVATE")).then_some(()));
     terminal.keys("$");
     terminal.until_text("this is the past");
     terminal.keys("t");
