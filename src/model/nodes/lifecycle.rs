@@ -8,7 +8,7 @@ use crate::model::nodes::sample::NodeState;
 use crate::model::{LabStage, Model, ModelMut, Node, NodeName, Stamp};
 
 /// A server's last log lines may arrive this long after its exit.
-const LOG_DELAY_MS: u64 = 500;
+const LOG_DELAY_MS: u64 = 1_500;
 /// A server may still answer a sample this long after it was asked to shut down.
 const LAST_ANSWER_MS: u64 = 1_000;
 

@@ -38,7 +38,8 @@ is_attended() {
 # later runs, and passes on that server's log.
 end_node() {
   is_attended || exit "$code"
-  tail -n +1 -f /replab/private/server.log >&2 &
+  # Without inotify tail polls, by default once a second. Not every tail takes a fraction.
+  { tail -s 0.1 -n +1 -f /replab/private/server.log || tail -n +1 -f /replab/private/server.log; } >&2 &
   while is_attended || find_process /replab/data/postmaster.pid postgres; do
     sleep 1 &
     wait $!
