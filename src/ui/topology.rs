@@ -369,6 +369,8 @@ struct NodeCard {
     is_stale: bool,
     /// The style of its values: dimmed if they are stale.
     value: Style,
+    /// Whether the note is about a subscription, which no other panel shows.
+    subscribes: bool,
     /// The style of the note, where the values are stale or commits wait there.
     warning: Option<Style>,
 }
@@ -394,13 +396,17 @@ impl NodeCard {
             began_by: model.ambiguous_timeline_creator(node).map(|by| format!(" of {by}")).unwrap_or_default(),
             note: node_card_note(model, node, standby, waits),
             is_stale: !node.is_responding(),
+            subscribes: model.worst_subscription(node).is_some() && !model.writer.writes_to(&node.name),
             value: if stale { theme.dim } else { Style::new() },
             warning: (stale || waits > 0).then_some(theme.warn),
         }
     }
 
-    /// A position that is only the one last seen, called so: for a box that has no line for the note.
-    fn last_seen_position(&self, max_width: usize) -> Option<String> {
+    /// For a box that has no line for the note: a position that is only the one last seen, called so, or else a subscription.
+    fn instead_of_position(&self, max_width: usize) -> Option<String> {
+        if self.subscribes && !self.is_stale {
+            return Some(prose::clip(&self.note, max_width));
+        }
         let words = ["last seen", "last", "was"].into_iter().filter(|_| self.is_stale && !self.lsn.is_empty());
         prose::first_fitting(words.map(|word| format!("{word} {}", self.lsn)), max_width)
     }

@@ -121,7 +121,7 @@ fn draw_box(buf: &mut Buffer, rect: Rect, card: &NodeCard, selected: bool, theme
     // Clipped without a mark, a position would read as another one.
     let room = available.saturating_sub(prose::width(timeline) + 1);
     let lsn =
-        card.last_seen_position(room).filter(|_| inner.height < 3).unwrap_or_else(|| prose::clip(&card.lsn, room));
+        card.instead_of_position(room).filter(|_| inner.height < 3).unwrap_or_else(|| prose::clip(&card.lsn, room));
     draw_text_at(buf, inner, x, inner.y + 1, &lsn, card.value);
     draw_text_at(buf, inner, at_right(timeline), inner.y + 1, timeline, theme.dim);
     draw_text_at(buf, inner, x, inner.y + 2, &prose::clip(&card.note, available), card.warning.unwrap_or_default());

@@ -173,7 +173,7 @@ fn card_lines(card: &NodeCard, max_width: usize, height: usize, theme: &Theme) -
     let Some(left) = height.checked_sub(1) else { return Vec::new() };
     let note =
         note(&card.note, max_width, left).into_iter().map(|text| Line::styled(text, card.warning.unwrap_or_default()));
-    let position = if note.len() == 0 { card.last_seen_position(max_width).unwrap_or(position) } else { position };
+    let position = if note.len() == 0 { card.instead_of_position(max_width).unwrap_or(position) } else { position };
     let mut lines = vec![Line::styled(position, card.value)];
     lines.extend(timeline.filter(|_| note.len() < left).map(|text| Line::styled(text, theme.dim)));
     lines.extend(note);
