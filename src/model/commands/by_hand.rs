@@ -112,7 +112,7 @@ fn handover(command: &HandoverCommand, primary: &str) -> String {
             "on {primary}: `pg_ctl stop -m fast`, on {node}: `SELECT pg_promote();` Then point each `primary_conninfo` at {node}"
         ),
         HandoverCommand::Failover { .. } => {
-            "on each standby: `SELECT pg_last_wal_receive_lsn();` On the one that is furthest: `SELECT pg_promote();`"
+            "on each standby: `SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn());` On the highest: `SELECT pg_promote();`"
                 .to_owned()
         }
         HandoverCommand::AutoFailover(_) => "with a manager such as Patroni: PostgreSQL has no such setting".to_owned(),
