@@ -9,6 +9,7 @@ mod common;
 #[path = "../tests/support/mutate.rs"]
 mod damage;
 mod diff;
+mod env;
 mod failover;
 mod first_start;
 mod frame;
@@ -20,6 +21,8 @@ mod readers;
 mod relay;
 mod scrub;
 mod share;
+#[path = "../tests/support/skip.rs"]
+mod skip;
 mod watch;
 mod writer;
 
@@ -46,7 +49,9 @@ fn main() -> ExitCode {
     // Cargo adds options of its own.
     let name = std::env::args().skip(1).find(|word| !word.starts_with('-'));
     if let Some((_, run)) = BENCHES.iter().find(|(bench, _)| Some(*bench) == name.as_deref()) {
-        return run();
+        let code = run();
+        env::remove_run_dir();
+        return code;
     }
     let names: Vec<&str> = BENCHES.iter().map(|(name, _)| *name).collect();
     eprintln!("cargo bench -p replab-benches -- NAME [WORD...] [--rounds N]; NAME is one of {}", names.join(", "));

@@ -17,6 +17,7 @@ use replab::runtime::{Owner, owner};
 
 use super::processes::{session, session_in, streaming};
 use super::{BenchError, Run, ms};
+use crate::skip;
 
 #[path = "../../tests/support/images.rs"]
 mod images;

@@ -1,6 +1,7 @@
 //! Runs this binary's tests as libtest would, but can report a test as skipped at run time (`support::skip`). Each test has its own process,
 //! whose output is shown only if it fails.
 
+mod postgresql;
 mod tests;
 
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use std::sync::{Arc, Mutex};
 use clap::Parser;
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 
-use crate::support::{env, pgserver, skip};
+use crate::support::{env, skip};
 
 /// A function with `#[test]` or `#[tokio::test]`.
 pub struct Test {
@@ -80,7 +81,7 @@ pub fn main() -> ExitCode {
     fs::set_permissions(dir.path(), Permissions::from_mode(0o711)).unwrap();
     let run = Arc::new(Run {
         dir: dir.path().to_owned(),
-        environment: if runs_any { pgserver::fetch_if_missing() } else { Vec::new() },
+        environment: if runs_any { postgresql::fetch_if_missing() } else { Vec::new() },
         captures: !(args.nocapture || args.show_output || no_capture),
         skipped: Mutex::default(),
     });

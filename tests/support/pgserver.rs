@@ -1,9 +1,7 @@
 //! Private PostgreSQL servers for tests: made from the lab's own template, run as an unprivileged user, gone afterwards.
-//! On a machine without PostgreSQL, replab fetches it first.
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
-use std::ffi::OsString;
 use std::fs;
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener};
@@ -16,9 +14,8 @@ use std::time::Duration;
 
 use replab::pg::conf::{self, PASSFILE, Upstream};
 use replab::pg::{Control, ControlError, Passwords, Secret, TemplateKey};
-use replab::runtime::process::{Programs, fetch};
-use replab::runtime::versions::VersionRequirement;
-use replab::runtime::{Dirs, NodeFile, NodeJob, NodePath};
+use replab::runtime::process::Programs;
+use replab::runtime::{NodeFile, NodeJob, NodePath};
 use tempfile::TempDir;
 
 use super::env::{lock, run_dir};
@@ -40,28 +37,6 @@ pub fn programs_or_skip() -> Option<PathBuf> {
     let found = programs();
     require(found.is_some(), "needs PostgreSQL, which is not installed and was not fetched");
     found
-}
-
-/// On a machine without PostgreSQL, lets replab fetch it into the target directory, once. Returns the variables by which tests find it.
-pub fn fetch_if_missing() -> Vec<(&'static str, OsString)> {
-    if PROGRAMS.is_some() {
-        return Vec::new();
-    }
-    // Not the tests' cache, which some of them clean.
-    let home = Path::new(env!("CARGO_TARGET_TMPDIR")).join("postgresql");
-    let dirs = Dirs { cache: home.join("cache/replab"), state: home.join("state/replab") };
-    let fetched = || fetch::find_downloaded_postgres(&dirs, VersionRequirement::default());
-    let found = fetched().or_else(|| {
-        let mut replab = Command::new(env!("CARGO_BIN_EXE_replab"));
-        replab.args(["run", "--fresh", "--standbys", "0", "--runtime", "process", "--", "true"]).stdin(Stdio::null());
-        // If it fails, it prints why.
-        replab.env("XDG_CACHE_HOME", home.join("cache")).env("XDG_STATE_HOME", home.join("state")).status().unwrap();
-        fetched()
-    });
-    let Some(found) = found else { return Vec::new() };
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let path = std::env::join_paths([found.dir().to_owned()].into_iter().chain(std::env::split_paths(&path))).unwrap();
-    found.environment().into_iter().chain([("PATH", path)]).collect()
 }
 
 /// The unprivileged user to run as: (uid, gid) of `postgres` or `nobody` when we are root.
