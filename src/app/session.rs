@@ -361,8 +361,9 @@ impl<R: Runtime> LabSession<R> {
                 Err(why) => open_request.answer(Reply::failed(format!("can't write the password file: {why}"))),
             },
             SocketAction::Shell(shell, opened) => {
-                open_requested_shell(&self.lab, &self.context, shell, opened, open_request);
-                self.handle_message(Msg::ShellOpened);
+                if open_requested_shell(&self.lab, &self.context, shell, opened, open_request) {
+                    self.handle_message(Msg::ShellOpened);
+                }
             }
             SocketAction::Eject(dir) => open_request.answer(eject::eject_lab(&self.lab, &dir).into()),
             SocketAction::Share(address) => open_request.answer(self.classroom.set_sharing_address(&address).into()),
@@ -401,7 +402,10 @@ impl<R: Runtime> LabSession<R> {
     /// Closes the lab but leaves its servers running. Returns instructions for reaching and removing them.
     pub async fn close_keeping_servers(self, dir: PathBuf) -> Result<Vec<String>> {
         let context = Arc::clone(&self.context);
-        self.drain_inbox_until(async move { drive::close_lab_keeping_servers(&context, &dir).await }).await
+        let warn = |name| format!("{name} was made by hand: if it uses an address of the lab's links, it stops now");
+        let warnings: Vec<String> = self.lab.describe_unplanned_subscriptions().into_iter().map(warn).collect();
+        let closing = async move { drive::close_lab_keeping_servers(&context, &dir).await };
+        Ok([warnings, self.drain_inbox_until(closing).await?].concat())
     }
 
     /// Empties the inbox until `work` is done, so that no sender waits. Messages from nodes being removed are not recorded or reported.

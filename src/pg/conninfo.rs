@@ -1,6 +1,7 @@
 //! Reads connection strings that users wrote, in both forms (manual, "Connection Strings"). Only the address and the name are kept, never a password.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use crate::model::escape_control_chars;
 use crate::model::nodes::setup::Peer;
@@ -33,16 +34,33 @@ impl Conninfo {
 /// What is shown instead of a password.
 pub const HIDDEN: &str = "(password)";
 
-/// A text that may quote connection strings, with the value of each `password=` hidden.
+/// A text that may quote SQL or connection strings, with the passwords of `password=`, `PASSWORD '…'` and URIs hidden.
 pub fn without_passwords(text: &str) -> String {
-    let mut parts = text.split("password=");
-    let mut shown = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let value = part.trim_start_matches('\'');
-        let end = if value.len() < part.len() { value.find('\'') } else { value.find([' ', '"']) };
-        shown.extend(["password=", &part[..part.len() - value.len()], HIDDEN, &value[end.unwrap_or(value.len())..]]);
+    let lower = text.to_ascii_lowercase();
+    let (mut shown, mut copied) = (String::new(), 0);
+    for (at, _) in lower.match_indices(['p', ':']) {
+        if let Some(secret) = (at >= copied).then(|| password_range(&lower[at..])).flatten() {
+            shown.extend([&text[copied..at + secret.start], HIDDEN]);
+            copied = at + secret.end;
+        }
     }
-    shown
+    shown + &text[copied..]
+}
+
+/// The bytes of the password in a lower-case text that starts with its keyword, or with the `://` of its URI.
+fn password_range(text: &str) -> Option<Range<usize>> {
+    let (value, length) = if let Some(uri) = text.strip_prefix("://") {
+        let (user, password) = uri.split([' ', '"', '\'']).next()?.rsplit_once('@')?.0.split_once(':')?;
+        (&uri[user.len() + 1..], Some(password.len()))
+    } else {
+        let rest = text.strip_prefix("password")?.trim_start();
+        let assigned = rest.strip_prefix('=').map(str::trim_start);
+        let rest = assigned.unwrap_or(rest);
+        let value = rest.trim_start_matches('\'');
+        (value, if value.len() < rest.len() { value.find('\'') } else { assigned?.find([' ', '"']) })
+    };
+    let start = text.len() - value.len();
+    Some(start..start + length.unwrap_or(value.len()))
 }
 
 fn parse_keywords(mut rest: &str) -> BTreeMap<String, String> {

@@ -41,7 +41,13 @@ pub fn eject_lab(lab: &Lab, dir: &Path) -> Result<String, String> {
     let image = lab.shared.container_image().map_or_else(|| format!("postgres:{major}"), str::to_owned);
     // No shell has expanded `~`.
     let home = dir.strip_prefix("~").ok().zip(std::env::home_dir()).map(|(rest, home)| home.join(rest));
-    write_compose_project(home.as_deref().unwrap_or(dir), &lab.snapshot(), major, &image)
+    let written = write_compose_project(home.as_deref().unwrap_or(dir), &lab.snapshot(), major, &image)?;
+    let omitted = lab.describe_unplanned_subscriptions();
+    Ok(if omitted.is_empty() {
+        written
+    } else {
+        format!("{written}. Made by hand, and left out: {}", omitted.join(", "))
+    })
 }
 
 /// Refuses a directory that isn't empty.

@@ -31,17 +31,19 @@ pub struct ShellRequest {
 }
 
 /// Opens the shell if the command `shell` could run on that node now. It goes to `opened`; the answer has its banner, or the error.
+/// Returns false if the lab refused it.
 pub fn open_requested_shell<R: Runtime>(
     lab: &Lab,
     context: &Arc<Context<R>>,
     ShellRequest { node, argv, env, terminal }: ShellRequest,
     opened: mpsc::Sender<Shell>,
     request: PendingRequest,
-) {
+) -> bool {
     let group = lab.iter().find(|group| group.node(&node).is_some()).unwrap_or_else(|| lab.first_group());
     let command = ShellCommand::Run { node: node.clone(), script: "sh".to_owned() }.into();
     if let Err(why) = admit::admit_by_latest_samples(group, &command) {
-        return request.answer(Reply::failed(why));
+        request.answer(Reply::failed(why));
+        return false;
     }
     let context = Arc::clone(context);
     let banner = if argv.is_empty() && terminal.is_some() { drive::shell_banner(&context, &node) } else { Vec::new() };
@@ -55,6 +57,7 @@ pub fn open_requested_shell<R: Runtime>(
             Err(why) => request.answer(Reply::failed(why.to_string())),
         }
     });
+    true
 }
 
 /// Copies both directions until the shell ends or the client leaves.

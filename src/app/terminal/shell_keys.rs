@@ -26,12 +26,13 @@ pub enum ShellInput {
 pub fn interpret(input: &InputEvent, terminal: &vt100::Screen) -> Option<ShellInput> {
     let as_typed = |text: &str| text.replace("\r\n", "\r").replace('\n', "\r");
     let text = match input {
-        InputEvent::Burst(text) | InputEvent::AfterEscape(text) => as_typed(text),
         // An escape in the text could end the paste early, and the rest would run.
         InputEvent::Event(Event::Paste(text)) if terminal.bracketed_paste() => {
             format!("\x1b[200~{}\x1b[201~", as_typed(text).replace('\x1b', ""))
         }
-        InputEvent::Event(Event::Paste(text)) => as_typed(text),
+        InputEvent::Burst(text) | InputEvent::AfterEscape(text) | InputEvent::Event(Event::Paste(text)) => {
+            as_typed(text)
+        }
         InputEvent::Event(Event::Key(key)) if key.kind != KeyEventKind::Release => match pane_key(key, terminal) {
             Some(own) => return Some(own),
             None => encode_key(key, terminal.application_cursor()),

@@ -35,7 +35,7 @@ impl Command {
                 Some(format!("on a test cluster, watch your application while {}", trial.description()))
             }
             Self::Lab(command) => lab(command),
-            _ => None,
+            Self::Region(_) | Self::Shell(_) | Self::Aimed(_) => None,
         }
     }
 }
@@ -101,7 +101,7 @@ fn node(command: &NodeCommand) -> Option<String> {
             format!("on {}: {}", node.as_ref().map_or("each server", NodeName::as_str), set_and_reload(name, value))
         }
         NodeCommand::File { node, file, .. } => format!("on {node}: edit `$PGDATA/{}`", file.file_name()),
-        _ => return None,
+        NodeCommand::Raise(_) | NodeCommand::Files(_) => return None,
     })
 }
 
@@ -148,7 +148,7 @@ fn member(command: &MemberCommand, model: Model, primary: &str) -> Option<String
             let upstream = model.node(node).and_then(|node| node.upstream.as_ref()).map_or(primary, NodeName::as_str);
             format!("on {node}: `pg_ctl stop`, on {upstream}: `SELECT pg_drop_replication_slot('{node}');`")
         }
-        _ => return None,
+        MemberCommand::AddFresh(_) | MemberCommand::AddEmpty(_) => return None,
     })
 }
 
@@ -188,7 +188,9 @@ fn shared_rows(command: &SharedRowsCommand) -> Option<String> {
             let other = sides.iter().find(|side| *side != keep)?;
             format!("on {other}: `UPDATE` each row that differs, to the values of {keep}")
         }
-        _ => return None,
+        SharedRowsCommand::Conflict(..) | SharedRowsCommand::Rehearse(_) | SharedRowsCommand::Contend(_) => {
+            return None;
+        }
     })
 }
 
@@ -206,7 +208,9 @@ fn subscriptions(command: &SubscriptionCommand) -> Option<String> {
             "with a trigger of your own: PostgreSQL has no such setting".to_owned()
         }
         SubscriptionCommand::Ddl(text) => format!("on each primary: `{text}`"),
-        _ => return None,
+        SubscriptionCommand::Reconnect | SubscriptionCommand::Leave(_) | SubscriptionCommand::DisableOnError(_) => {
+            return None;
+        }
     })
 }
 
@@ -226,6 +230,6 @@ fn lab(command: &LabCommand) -> Option<String> {
         LabCommand::Heartbeat(on) => {
             format!("in your scheduler: {} a job that updates one row", if *on { "start" } else { "stop" })
         }
-        _ => return None,
+        LabCommand::Reset => return None,
     })
 }

@@ -223,7 +223,9 @@ fn names_only_lab_hosts(conninfo: &str) -> bool {
 }
 
 fn is_dotless_hostname(host: &str) -> bool {
-    !host.is_empty() && host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
+    // The resolver takes a number, such as 2130706433 or 0x7f000001, for an address.
+    host.starts_with(|c: char| c.is_ascii_alphabetic())
+        && host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
 }
 
 /// The node whose address `{to NODE}` stands for.

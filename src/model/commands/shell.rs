@@ -30,7 +30,7 @@ impl ShellCommand {
 
     /// Whether a text of the journal is such a command or its output.
     pub fn is_shown_in(text: &str) -> bool {
-        text.starts_with("shell ") || text.contains("`shell ")
+        text.starts_with("shell ") || ["`shell ", ": shell ", "; shell "].iter().any(|form| text.contains(form))
     }
 }
 
@@ -55,9 +55,7 @@ impl CommandHandler for ShellCommand {
 
     fn describe_completion(&self, _: Model, ended: &Completed<'_>) -> (Tone, String) {
         let Self::Run { node, .. } = self;
-        match ended.outcome {
-            OpOutput::Printed(text) if !text.is_empty() => (Tone::Plain, format!("shell on {node}: {text}")),
-            _ => (Tone::Plain, format!("shell on {node}: done")),
-        }
+        let printed = if let OpOutput::Printed(text) = ended.outcome { text.as_str() } else { "" };
+        (Tone::Plain, format!("shell on {node}: {}", if printed.is_empty() { "done" } else { printed }))
     }
 }

@@ -166,11 +166,11 @@ impl Lab {
         lab
     }
 
-    /// A redacted copy, without the journal entries, running commands and results of SQL whose text `is_secret`.
+    /// A redacted copy, without the journal entries, running commands and results of SQL and steps whose text `is_secret`.
     #[must_use]
     pub fn redacted(&self, is_secret: impl Fn(&str) -> bool) -> Self {
         let mut lab = self.clone();
-        let Shared { journal, ops, sql_results: answers, sql, .. } = &mut lab.shared;
+        let Shared { journal, ops, sql_results: answers, sql, script, .. } = &mut lab.shared;
         let shows = |result: &SqlResult| {
             let error = result.error.iter().map(|(_, text)| text);
             result.rows.iter().flatten().flatten().chain(error).any(|text| is_secret(text))
@@ -179,6 +179,11 @@ impl Lab {
         ops.retain(|_, op| op.command.as_ref().is_none_or(|command| !is_secret(&command.to_string())));
         answers.retain(|_, result| !shows(result));
         sql.take_if(|(_, result)| shows(result));
+        for result in script.iter_mut().flat_map(|script| &mut script.results) {
+            for text in [&mut result.detail, &mut result.wording].into_iter().filter(|text| is_secret(text)) {
+                text.clear();
+            }
+        }
         lab
     }
 

@@ -142,7 +142,7 @@ fn follow_upstream(model: &mut ModelMut, name: &NodeName, setup: &Setup) -> Opti
     has_moved.then(|| {
         store_upstream(model, name, upstream);
         // It doesn't stream from there yet, and the journal is to say when it does.
-        model.node_mut(name).iter_mut().for_each(|node| node.reported.link = "disconnected".to_owned());
+        model.node_mut(name).iter_mut().for_each(|node| "disconnected".clone_into(&mut node.reported.link));
         Effect::Upstream(name.clone(), upstream.cloned())
     })
 }

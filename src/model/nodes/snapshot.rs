@@ -88,7 +88,8 @@ fn current_node_plans(group: Model) -> Vec<NodePlan> {
         let own = node.sample.as_ref().map(|sample| sample.system_identifier);
         own.zip(group.system_identifier).is_none_or(|(own, wanted)| own == wanted)
     };
-    group.nodes.iter().filter(is_copy).map(plan).collect()
+    let is_empty = |node: &Node| node.sample.is_none() && node.upstream.is_none() && primary != Some(&node.name);
+    group.nodes.iter().filter(is_copy).filter(|node| !is_empty(node)).map(plan).collect()
 }
 
 fn sort_upstreams_first(mut rest: Vec<NodePlan>) -> Vec<NodePlan> {

@@ -3,7 +3,7 @@
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::nodes::sample::{Role, Sample};
 use crate::model::nodes::setup::SampledSubscription;
-use crate::model::{Model, ModelMut, Node, NodeName};
+use crate::model::{Lab, Model, ModelMut, Node, NodeName};
 
 /// A subscription counts as failing for this long after an error: by default PostgreSQL tries again after five seconds.
 const FAILING_MS: u64 = 7_000;
@@ -13,6 +13,20 @@ impl SampledSubscription {
     pub fn describe_publisher(&self) -> String {
         let unknown = || format!("an unknown server ({})", self.publisher.address);
         self.publisher.node.as_ref().map_or_else(unknown, ToString::to_string)
+    }
+}
+
+impl Lab {
+    /// Each subscription that the lab didn't plan: "the subscription shop on b".
+    pub fn describe_unplanned_subscriptions(&self) -> Vec<String> {
+        let mut all = Vec::new();
+        for group in self.iter() {
+            for node in group.nodes.iter().filter(|node| node.is_primary()) {
+                let rows = group.unplanned_subscriptions(node);
+                all.extend(rows.map(|row| format!("the subscription {} on {}", row.name, node.name)));
+            }
+        }
+        all
     }
 }
 
@@ -27,7 +41,7 @@ impl<'a> Model<'a> {
     }
 
     /// One of them that doesn't stream, else any, with its state in a word.
-    pub fn worst_subscription<'n>(self, node: &'n Node) -> Option<(&'n SampledSubscription, &'static str)> {
+    pub fn worst_subscription(self, node: &Node) -> Option<(&SampledSubscription, &'static str)> {
         let all = node.setup()?.subscriptions.iter().filter(|row| !self.is_planned(row));
         all.map(|row| (row, self.subscription_state(node, row))).min_by_key(|(_, state)| *state == "streaming")
     }
@@ -60,7 +74,7 @@ pub fn report_changes(model: &mut ModelMut, name: &NodeName, before: Option<&Sam
         let (what, from) = (&row.name, row.describe_publisher());
         match old.subscriptions.iter().find(|was| is_same(was, row) && was.publisher == row.publisher) {
             None => {
-                news.push((Tone::Plain, format!("{name} subscribes to {from}: {what}, in database {}", row.database)))
+                news.push((Tone::Plain, format!("{name} subscribes to {from}: {what}, in database {}", row.database)));
             }
             Some(was) if was.enabled != row.enabled => {
                 let (tone, state) = if row.enabled { (Tone::Good, "enabled") } else { (Tone::Warn, "disabled") };
@@ -68,7 +82,7 @@ pub fn report_changes(model: &mut ModelMut, name: &NodeName, before: Option<&Sam
             }
             Some(was) if was.errors < row.errors => {
                 failed.push(what.clone());
-                if !node.reported.subscription_errors.get(what).is_some_and(|at| now.ms_since(*at) < FAILING_MS) {
+                if node.reported.subscription_errors.get(what).is_none_or(|at| now.ms_since(*at) >= FAILING_MS) {
                     news.push((
                         Tone::Bad,
                         format!("the subscription {what} on {name} fails; the log of {name} says why"),

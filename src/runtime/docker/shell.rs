@@ -47,8 +47,8 @@ impl DockerRuntime {
             };
             // The answer also brings the server's state up to date.
             let is_up = attendant.ask(&format!("hang_up {number}"), &container.what).await.is_ok();
-            let lost = || ShellOutput::Lost("its container has stopped, or the engine doesn't answer".to_owned());
-            drop(outputs.send(last.flatten().filter(|_| is_up).map_or_else(lost, ShellOutput::Exit)).await);
+            let stopped = || ShellOutput::Lost("its container has stopped, or the engine doesn't answer".to_owned());
+            drop(outputs.send(last.flatten().filter(|_| is_up).map_or_else(stopped, ShellOutput::Exit)).await);
         });
         Ok(shell)
     }
@@ -124,7 +124,7 @@ async fn pump_until_exit(
                 }
             }
         }
-        std::future::pending().await
+        std::future::pending::<()>().await;
     };
     let read = async {
         while let Some(Ok(part)) = output.next().await {

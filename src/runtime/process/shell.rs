@@ -122,7 +122,7 @@ async fn pump_until_exit(
             Some(stdin) => drop(tokio::join!(feed_pipe(inputs, stdin), refuse_prompts(prompted, &mut keyboard))),
             None => feed_terminal(inputs, &mut keyboard).await,
         }
-        std::future::pending().await
+        std::future::pending::<()>().await;
     };
     let read = async {
         while status.is_none() || (screen.is_some() && !has_pipes) || stdout.is_some() || stderr.is_some() {

@@ -155,7 +155,7 @@ impl KeyBinding {
                     SyncRule::Any(k, _) => format!("ANY {k}").into(),
                 };
             }
-            made => made.map(|command| command.to_string()).unwrap_or_default(),
+            other => other.map(|command| command.to_string()).unwrap_or_default(),
         };
         Cow::Borrowed(match command_text.split_once(' ').unwrap_or((&command_text, "")) {
             ("thaw", _) => "thaw",

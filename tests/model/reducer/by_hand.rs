@@ -169,8 +169,23 @@ fn passwords_are_hidden_in_log_lines() {
     for (line, shown) in [
         ("changed to \"host=p password=abc\"", "changed to \"host=p password=(password)\""),
         ("CONNECTION 'password=''a b'' port=1'", "CONNECTION 'password=''(password)'' port=1'"),
+        ("STATEMENT: CREATE ROLE é PASSWORD 'mine';", "STATEMENT: CREATE ROLE é PASSWORD '(password)';"),
+        ("to \"postgresql://u:p@ss@h:1/db\"", "to \"postgresql://u:(password)@h:1/db\""),
+        ("host=p password = abc port=1", "host=p password = (password) port=1"),
+        ("see https://example.org:443/a", "see https://example.org:443/a"),
         ("password authentication failed", "password authentication failed"),
     ] {
         assert_eq!(without_passwords(line), shown);
     }
+}
+
+#[test]
+fn lesson_cannot_write_a_host_that_is_an_address_in_disguise() {
+    let parses = |host: &str| {
+        format!("file s1 postgresql.conf primary_conninfo = 'host={host}'")
+            .parse::<replab::model::commands::Command>()
+            .is_ok()
+    };
+    assert!(parses("smk"));
+    assert!(!parses("2130706433") && !parses("0x7f000001"));
 }
