@@ -33,7 +33,14 @@ fn stop(screen: &str) -> Option<Stop> {
 
 /// Follows the screen's instruction until it changes.
 fn follow_instruction(terminal: &mut Terminal, how: &str) {
-    let marks = |s: &str| s.char_indices().filter(|(_, c)| "▸╔┏".contains(*c)).map(|(at, _)| at).collect::<Vec<_>>();
+    // Rows and columns: byte offsets would move with every animation.
+    let marks = |s: &str| {
+        let cells = s.lines().enumerate().flat_map(|(y, line)| line.chars().enumerate().map(move |(x, c)| (y, x, c)));
+        cells.filter(|(_, _, c)| "▸╔┏".contains(*c)).collect::<Vec<_>>()
+    };
+    // A frame arrives in parts. Once the wanted node is selected, the instruction is about to change too.
+    let wanted = how.strip_prefix("select ").and_then(|rest| rest.split(' ').next());
+    let is_selected = |s: &str| s.split(['▸', '┏']).skip(1).any(|rest| rest.split(' ').nth(1) == wanted);
     let key = how.split_once("press ").and_then(|(_, rest)| rest.chars().next());
     let typed = how.split_once("type :").map(|(_, command)| command);
     let before = (stop(&terminal.text()), marks(&terminal.text()));
@@ -55,7 +62,7 @@ fn follow_instruction(terminal: &mut Terminal, how: &str) {
     let chooses = how.contains("with the arrow keys");
     let confirms = terminal.until("the screen to have heard", |s| {
         let confirms = s.contains("y  yes, do it");
-        let heard = stop(s) != before.0 || (chooses && marks(s) != before.1);
+        let heard = stop(s) != before.0 || (chooses && marks(s) != before.1 && !is_selected(s));
         (heard || confirms).then_some(confirms)
     });
     if confirms {
