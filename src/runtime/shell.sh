@@ -94,6 +94,8 @@ if [ -t 0 ] && [ -n "${REPLAB_SIZE-}" ]; then
 fi
 [ $# = 0 ] || exec "$@"
 [ -t 0 ] || exec sh
+# In a small pane psql would page an answer of three rows. An empty value turns its pager off.
+case $(stty size) in ?\ * | 1?\ *) export PSQL_PAGER= ;; esac
 export PS1="$node\$ " BASH_SILENCE_DEPRECATION_WARNING=1
 command -v bash >/dev/null && exec bash --norc -i
 exec sh -i

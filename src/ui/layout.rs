@@ -258,7 +258,8 @@ impl PaneAllocator<'_> {
     /// The cluster, the lesson and the shell. The focused shell's size doesn't depend on the text, so that its programs rarely redraw.
     fn lay_out_with_shell(&mut self, body: Rect) {
         use Panel as P;
-        let (lesson, nodes) = (self.view.has_lesson(self.model), self.model.nodes.len() as u16);
+        let lesson = self.view.has_lesson(self.model);
+        let nodes = self.model.nodes.len().max(self.model.shared.group_names.len()) as u16;
         let is_stacked = lesson && body.width < 2 * COMMAND_WIDTH;
         let is_tight = is_stacked && body.height < 28;
         let lines = match (is_tight, is_stacked) {
