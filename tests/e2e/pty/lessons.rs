@@ -33,14 +33,15 @@ fn stop(screen: &str) -> Option<Stop> {
 
 /// Follows the screen's instruction until it changes.
 fn follow_instruction(terminal: &mut Terminal, how: &str) {
-    // Rows and columns: byte offsets would move with every animation.
-    let marks = |s: &str| {
-        let cells = s.lines().enumerate().flat_map(|(y, line)| line.chars().enumerate().map(move |(x, c)| (y, x, c)));
-        cells.filter(|(_, _, c)| "▸╔┏".contains(*c)).collect::<Vec<_>>()
+    // A marked node is a mark, its symbol and its name. Links have the same corners, and their animation covers them at times.
+    let marked = |s: &str, marks: &[char]| {
+        let labels = s.split(marks).skip(1).map(str::split_whitespace);
+        let names = labels.filter_map(|mut words| (words.next()?.chars().count() == 1).then(|| words.next())?);
+        names.map(str::to_owned).collect::<Vec<_>>()
     };
+    let marks = |s: &str| marked(s, &['▸', '╔', '┏']);
     // A frame arrives in parts. Once the wanted node is selected, the instruction is about to change too.
-    let wanted = how.strip_prefix("select ").and_then(|rest| rest.split(' ').next());
-    let is_selected = |s: &str| s.split(['▸', '┏']).skip(1).any(|rest| rest.split(' ').nth(1) == wanted);
+    let is_selected = |s: &str| marked(s, &['▸', '┏']).iter().any(|name| how.starts_with(&format!("select {name} ")));
     let key = how.split_once("press ").and_then(|(_, rest)| rest.chars().next());
     let typed = how.split_once("type :").map(|(_, command)| command);
     let before = (stop(&terminal.text()), marks(&terminal.text()));
