@@ -286,10 +286,12 @@ mod tests {
 
     #[test]
     fn every_shipped_lesson_is_valid_and_found_by_its_number() {
-        for (name, _) in SHIPPED {
+        for (name, text) in SHIPPED {
             let lesson = load(&name[..2]).unwrap_or_else(|e| panic!("{name}: {e}"));
             assert_eq!(lesson.script.name, *name);
-            assert!(lesson.minutes.is_some_and(|minutes| minutes <= 10), "{name} is too long for a class");
+            // Typing real commands takes longer than pressing keys.
+            let limit = if text.contains("'shell ") { 20 } else { 10 };
+            assert!(lesson.minutes.is_some_and(|minutes| minutes <= limit), "{name} is too long for a class");
             assert!(load(&name[3..]).is_ok());
         }
         assert!(load("no-such").is_err());

@@ -76,7 +76,7 @@ const SIDECAR_ARGS: [&str; 2] = ["--relays", "sidecar"];
 const OTHER_ENGINES: [(&str, &[&str]); 7] = [
     ("docker-28", &["01", "07", "22", "24"]),
     ("docker-28-containerd", &["22", "24"]),
-    ("docker-28-ssh", &["07", "24"]),
+    ("docker-28-ssh", &["07", "24", "59"]),
     ("docker-28-tls", &["07"]),
     ("podman-5", &["07", "20", "22", "24", "27"]),
     ("podman-5-rootless", &["07", "22", "24", "27"]),
