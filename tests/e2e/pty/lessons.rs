@@ -143,7 +143,7 @@ fn lesson_text_is_fully_visible_at_80x24() {
         // An action of the learner may come before this text, or after it: then the text stays until it is done.
         loop {
             let (all, what) = terminal.until(&step.name, |screen| {
-                let read = flatten(screen).replace('*', "");
+                let read = flatten(screen).replace(['*', '#'], "");
                 let framed = step.highlights.is_empty() || screen.contains('╔');
                 let all = framed && parts.iter().all(|part| read.contains(part.as_str()));
                 let what = stop(screen)?;
