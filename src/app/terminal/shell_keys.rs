@@ -4,7 +4,7 @@ use crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use crate::app::terminal::inputs::InputEvent;
 
-/// The terminal type that programs in the pane are told. That of xterm promises sequences that the emulator lacks.
+/// The value of `TERM` in the pane. That of xterm promises sequences that the emulator lacks.
 pub const TERM: &str = "screen-256color";
 
 /// The meaning of an input in the pane.

@@ -1,4 +1,4 @@
-//! Where in the primary's WAL the acknowledged writes are. A client isn't told the position of its commit, so the writes acknowledged between
+//! Where in the primary's WAL the acknowledged writes are. A client doesn't receive the LSN of its commit, so the writes acknowledged between
 //! two samples of the primary are taken to be spread evenly over the WAL between them. Only `verify` counts exactly.
 
 use std::collections::VecDeque;

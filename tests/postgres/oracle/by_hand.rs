@@ -38,7 +38,7 @@ pub async fn assert_lab_follows<R: Runtime>(harness: Harness<R>, seed: u64, step
 struct Run<R: Runtime> {
     harness: Harness<R>,
     rng: XorShiftRng,
-    /// Whom each node was told to follow; None for the primary. The test keeps this itself, and never asks the lab.
+    /// The configured upstream of each node; None for the primary. The test keeps this itself, and never asks the lab.
     upstreams: BTreeMap<String, Option<String>>,
     /// Nodes that connect as `as_NODE`.
     renamed: BTreeSet<String>,
