@@ -27,7 +27,7 @@ pub(super) fn highlighted_areas(screen: &ScreenLayout, lab: &Lab, view: &View) -
 }
 
 pub(super) fn draw_highlights(buf: &mut Buffer, areas: &[Rect], theme: &Theme) {
-    let style = theme.key.bold();
+    let style = theme.highlight;
     let screen = buf.area;
     for area in areas.iter().map(|area| area.intersection(screen)).filter(|area| !area.is_empty()) {
         // A node in the list has no frame.
@@ -47,7 +47,7 @@ fn mark_frame(buf: &mut Buffer, area: Rect, style: Style) {
     let labels = [(below, " ▲ look here "), (above, " ▼ look here "), (below, " ▲ here "), (above, " ▼ here ")];
     let found = labels.into_iter().find_map(|(y, text)| Some((label_position(buf, inside, y, text, "═")?, text)));
     if let Some((at, text)) = found {
-        widgets::line(buf, at, Line::styled(text, style));
+        widgets::line(buf, at, Line::styled(text, style.reversed()));
     }
 }
 

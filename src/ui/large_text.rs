@@ -4,7 +4,6 @@ use font8x8::{BASIC_FONTS, LATIN_FONTS, UnicodeFonts};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
-use ratatui::text::Line;
 
 use crate::model::Model;
 use crate::model::basics::text::{capitalize, count_with_noun, singular_or_plural};
@@ -29,7 +28,21 @@ fn headline_sentence(model: Model, view: &View) -> (String, Style) {
     let (text, style) = default_sentence(model, view);
     let teaches = model.shared.script.as_ref().is_some_and(|script| !script.is_over());
     let whose = model.group_name.as_ref().filter(|_| !teaches).map_or(String::new(), |group| format!("{group}: "));
-    (whose + &text, style)
+    (with_font_punctuation(&(whose + &text)), style)
+}
+
+/// Typographic punctuation as the font has it.
+fn with_font_punctuation(text: &str) -> String {
+    text.replace(['‘', '’'], "'").replace(['“', '”', '„'], "\"").replace(['–', '—'], "-").replace('…', "...")
+}
+
+/// The dots of a letter, a row in each byte; None if the font lacks it.
+fn letter_dots(letter: char) -> Option<[u8; 8]> {
+    BASIC_FONTS.get(letter).or_else(|| LATIN_FONTS.get(letter))
+}
+
+fn is_in_font(text: &str) -> bool {
+    text.chars().all(|letter| letter_dots(letter).is_some())
 }
 
 fn default_sentence(model: Model, view: &View) -> (String, Style) {
@@ -65,11 +78,13 @@ fn describe_lost_writes(lost: u64) -> String {
     format!("{} {} lost", count_with_noun(lost, "acknowledged write"), singular_or_plural(lost, "is", "are"))
 }
 
-/// After an action, the key metric. Else of a question the sentence that asks, of its answer the right choice, else the heading.
+/// After an action, the losses, or else the first metric. Else of a question the sentence that asks, of its answer the right choice, else the heading.
 fn lesson_sentence(model: Model, step: &Step, view: &View) -> (String, Style) {
     let theme = &view.theme;
-    let was_verified = model.shared.script.as_ref().is_some_and(is_freshly_verified);
-    let found = model.verification.as_ref().filter(|verification| was_verified && verification.lost > 0);
+    let loss = step.show.iter().find(|metric| metric.reports_loss(model)).filter(|_| step.kind_name() != "ask");
+    let is_verdict = loss.is_some_and(|metric| matches!(metric.quantity_name(), "lost" | "acked_lost"))
+        || model.shared.script.as_ref().is_some_and(is_freshly_verified);
+    let found = model.verification.as_ref().filter(|verification| is_verdict && verification.lost > 0);
     if let Some(found) = found {
         // A node that was not read may still have them.
         let missing = || {
@@ -81,8 +96,9 @@ fn lesson_sentence(model: Model, step: &Step, view: &View) -> (String, Style) {
             theme.bad,
         );
     }
-    let metric = step.show.first().filter(|_| matches!(step.kind, StepKind::Observe(_)));
-    (metric.map_or_else(|| step_sentence(model, step), |metric| capitalize(&view.metric(metric, model))), theme.strong)
+    let style = if loss.is_some() { theme.bad } else { theme.strong };
+    let metric = loss.or_else(|| step.show.first().filter(|_| matches!(step.kind, StepKind::Observe(_))));
+    (metric.map_or_else(|| step_sentence(model, step), |metric| capitalize(&view.metric(metric, model))), style)
 }
 
 /// Whether all nodes were read between the text before the present one and this: what it found is what this text is about.
@@ -110,19 +126,25 @@ fn step_sentence(model: Model, step: &Step) -> String {
 /// The question that is asked now with its choices, if all of it fits.
 fn question_with_choices(text: &str, model: Model, area: Rect) -> Option<Vec<String>> {
     let script = model.shared.script.as_ref().filter(|script| !script.is_over())?;
-    let choices: Vec<String> =
-        lesson::text::choices(script).map(|(digit, choice)| format!("{digit} {choice}")).collect();
+    let choices: Vec<String> = lesson::text::choices(script)
+        .map(|(digit, choice)| with_font_punctuation(&format!("{digit} {choice}")))
+        .collect();
     let texts = std::iter::once(text).chain(choices.iter().map(String::as_str));
     let lines: Vec<String> =
         texts.flat_map(|text| prose::wrap_plain(text, usize::from(area.width / LETTER.0))).collect();
-    (!choices.is_empty() && lines.len() <= usize::from(area.height / LETTER.1)).then_some(lines)
+    let fits = lines.len() <= usize::from(area.height / LETTER.1) && choices.iter().all(|choice| is_in_font(choice));
+    (!choices.is_empty() && fits).then_some(lines)
 }
 
-/// The lines of the sentence that fit into an area; the last one ends in `...` if it is truncated.
+/// The lines of the sentence that fit into an area; the last one ends in `...` if it is truncated. Then a value comes first.
 fn wrap_for_large_letters(text: &str, area: Rect) -> Vec<String> {
     let columns = usize::from(area.width / LETTER.0).max(1);
     let max_lines = usize::from((area.height / LETTER.1).clamp(1, LINES));
     let mut lines = prose::wrap_plain(text, columns);
+    let value_last = text.rsplit_once(": ").filter(|(_, value)| value.starts_with(|c: char| c.is_ascii_digit()));
+    if let Some((subject, value)) = value_last.filter(|_| lines.len() > max_lines) {
+        lines = prose::wrap_plain(&format!("{value}: {subject}"), columns);
+    }
     if lines.len() > max_lines {
         lines.truncate(max_lines);
         lines[max_lines - 1] = lines[max_lines - 1].chars().take(columns.saturating_sub(3)).collect::<String>() + "...";
@@ -131,21 +153,22 @@ fn wrap_for_large_letters(text: &str, area: Rect) -> Vec<String> {
 }
 
 pub(super) fn needed_height(area: Rect, model: Model, view: &View) -> u16 {
-    if view.glyphs != Glyphs::All {
+    let text = headline_sentence(model, view).0;
+    if view.glyphs != Glyphs::All || !is_in_font(&text) {
         return 2;
     }
-    let text = headline_sentence(model, view).0;
     let most = Rect { height: area.height.saturating_sub(LESSON), ..area };
     let half = Rect { height: area.height / 2, ..area };
     let lines = question_with_choices(&text, model, most).unwrap_or_else(|| wrap_for_large_letters(&text, half));
     (lines.len() as u16 * LETTER.1).min(area.height)
 }
 
-/// As ordinary text where the terminal has no quarters of characters.
+/// As ordinary text where the terminal has no quarters of characters, or the font lacks a letter.
 pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let (text, style) = headline_sentence(model, view);
-    if view.glyphs != Glyphs::All || area.height < LETTER.1 {
-        return widgets::line(buf, area, Line::styled(text.to_uppercase(), style));
+    if view.glyphs != Glyphs::All || area.height < LETTER.1 || !is_in_font(&text) {
+        widgets::lines(buf, area, prose::wrap(&text.to_uppercase(), style, usize::from(area.width)));
+        return;
     }
     let lines = question_with_choices(&text, model, area).unwrap_or_else(|| wrap_for_large_letters(&text, area));
     for (number, line) in lines.iter().enumerate() {
@@ -158,7 +181,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
 
 pub(super) fn draw_large_letters(buf: &mut Buffer, area: Rect, text: &str, style: Style) {
     for (number, letter) in text.chars().enumerate() {
-        let dots = BASIC_FONTS.get(letter).or_else(|| LATIN_FONTS.get(letter)).unwrap_or([0; 8]);
+        let dots = letter_dots(letter).unwrap_or([0; 8]);
         let left = area.x + number as u16 * LETTER.0;
         for (y, rows) in (area.y..).zip(dots.chunks_exact(2)) {
             for column in 0..LETTER.0 {

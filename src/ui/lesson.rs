@@ -1,10 +1,11 @@
 //! The lesson: its text, what it does or waits for now, and what the last check gave, with the evidence.
 
 use ratatui::buffer::Buffer;
-use ratatui::layout::{Margin, Rect};
+use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
+use ratatui::widgets::{Borders, Widget};
 
 use crate::model::Model;
 use crate::model::lessons::condition::Condition;
@@ -19,36 +20,49 @@ pub(super) mod sql_answers;
 pub(super) mod text;
 pub mod words;
 
+/// Longer lines are hard to read.
+const MAX_TEXT_WIDTH: u16 = 110;
+
 /// The panel's parts, shared by drawing and paging.
 struct LessonPage {
     text: Rect,
     foot: Vec<Line<'static>>,
     lines: Vec<Line<'static>>,
     first: usize,
+    /// Whether a line separates the text from the foot.
+    has_rule: bool,
+    /// Lines that text, rule and foot take when nothing is left out.
+    full_height: usize,
 }
 
 impl LessonPage {
     fn of(area: Rect, script: &Script, model: Model, view: &View) -> Self {
-        let inner = widgets::inset_horizontally(area.inner(Margin::new(1, 1)), 2);
+        let inner = widgets::inset_horizontally(widgets::skip_top_rows(area, 1), 2);
+        let inner = Rect { width: inner.width.min(MAX_TEXT_WIDTH), ..inner };
         let mut lines = markdown::render(&text::current_narration(script), usize::from(inner.width), &view.theme);
+        // The first line of an answer says whether the learner's was right.
+        let revealed = script.displayed_text_step().and_then(Step::revealed_question_index);
+        if let Some((first, is_right)) = lines.first_mut().zip(revealed.and_then(|at| script.is_answered_correctly(at)))
+        {
+            let colour = if is_right { view.theme.good } else { view.theme.bad };
+            first.spans.iter_mut().for_each(|span| span.style = span.style.patch(colour));
+        }
         let mut foot = footer_lines(script, model, inner, &lines, view);
         // The keys that would continue apply to the present.
         if let Some(last) = foot.last_mut().filter(|_| view.past.is_some() && script.is_over()) {
             last.spans.truncate(1);
         }
-        let tall = (foot.len() as u16 + 1).min(inner.height.saturating_sub(2));
+        let full_height = lines.len().max(2) + 1 + foot.len();
+        let has_rule = squeeze_text(&mut lines, usize::from(inner.height).saturating_sub(foot.len()));
+        let tall = (foot.len() as u16 + u16::from(has_rule)).min(inner.height.saturating_sub(2));
         let text = Rect { height: inner.height - tall, ..inner };
-        // When space is short, drop the blank line below the heading.
-        if lines.len() > usize::from(text.height) && has_gap_after_heading(&lines) {
-            lines.remove(1);
-        }
         let height = usize::from(text.height);
         // A hint is below the text: the end is shown.
         let hinted = script.hints > 0 && script.reread.is_none();
         let unscrolled = || if hinted { usize::MAX } else { autoplay_first_line(script, model, lines.len(), height) };
         let first = view.scroll.get(&Panel::Lesson).copied().unwrap_or_else(unscrolled);
         let first = first.min(lines.len().saturating_sub(height));
-        Self { text, foot, lines, first }
+        Self { text, foot, lines, first, has_rule, full_height }
     }
 
     fn lines_below_page(&self) -> usize {
@@ -56,23 +70,30 @@ impl LessonPage {
     }
 }
 
-/// Whether a blank line follows the heading.
-fn has_gap_after_heading(text: &[Line<'_>]) -> bool {
-    text.get(1).is_some_and(|line| line.width() == 0)
+/// Fits a text into so many lines, and returns whether one is left for the rule below it. It gives up the blank line after its heading,
+/// then the rule, then its other blank lines. If even that isn't enough, it has pages.
+fn squeeze_text(lines: &mut Vec<Line<'_>>, height: usize) -> bool {
+    let is_blank = |line: &Line| line.width() == 0;
+    if lines.len() >= height && lines.get(1).is_some_and(is_blank) {
+        lines.remove(1);
+    }
+    if lines.len() < height || filled_line_count(lines) > height {
+        return true;
+    }
+    while let Some(at) = lines.iter().rposition(is_blank).filter(|_| lines.len() > height) {
+        lines.remove(at);
+    }
+    false
 }
 
-/// Lines that the text leaves free, where others take so many. For one of them it gives up the gap below its heading.
-fn spare_lines(text: &[Line<'_>], height: usize, reserved_lines: usize) -> usize {
-    let all = text.len() + 1 + reserved_lines;
-    if height == all { usize::from(has_gap_after_heading(text)) } else { height.saturating_sub(all) }
+fn filled_line_count(text: &[Line<'_>]) -> usize {
+    text.iter().filter(|line| line.width() > 0).count()
 }
 
 /// Lines that the panel needs for its text and all below it, where it could have this area.
 pub(super) fn needed_height(area: Rect, model: Model, view: &View) -> u16 {
     let Some(script) = &model.shared.script else { return 0 };
-    let page = LessonPage::of(area, script, model, view);
-    // The frame, and the line between text and foot; a page has two lines of text at least.
-    (page.lines.len().max(2) + page.foot.len()) as u16 + 3
+    LessonPage::of(area, script, model, view).full_height as u16 + 1
 }
 
 /// The first line of the next page in this area; None where the text ends on this one.
@@ -112,7 +133,11 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let asks = text::current_question(script).is_some();
     let title =
         if prose::width(&whole) <= available && !asks { whole } else { chapter.unwrap_or(&script.title).to_owned() };
-    widgets::draw_panel_frame(buf, area, prose::clip(&title, available), view.focus == Panel::Lesson, theme);
+    let is_focused = view.focus == Panel::Lesson;
+    // The line may lie on the lower frame of the panel above.
+    widgets::clear_area(buf, widgets::top_rows(area, 1), theme);
+    let block = widgets::panel_block(prose::clip(&title, available), is_focused, theme).borders(Borders::TOP);
+    block.border_style(if is_focused { theme.focus } else { theme.base }).render(area, buf);
     widgets::draw_top_corner_note(buf, area, corner);
     let page = LessonPage::of(area, script, model, view);
     let (hidden, text) = (page.lines_below_page(), page.text);
@@ -128,8 +153,8 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
         script.displayed_text_step().is_some_and(Step::is_recipe) && text::current_narration(script).contains("=# ");
     let legend = if has_prompts { "── HOST$ is a shell of the user postgres, HOST=# is psql " } else { "" };
     let line = format!("{legend:─<width$}", width = usize::from(text.width));
-    let inside = below.intersection(area.inner(Margin::new(1, 1)));
-    widgets::lines(buf, inside, std::iter::once(Line::styled(line, theme.border)).chain(page.foot));
+    let rule = page.has_rule.then(|| Line::styled(line, theme.border));
+    widgets::lines(buf, below.intersection(area), rule.into_iter().chain(page.foot));
 }
 
 fn position_corner_note(script: &Script, theme: &Theme) -> Line<'static> {
@@ -216,7 +241,8 @@ fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], vi
         (None, None) if view.focused_shell().is_some() && script.has_open_task() => {}
         _ => lines.extend(next::next_action_lines(script, model, width, view)),
     }
-    let spare = spare_lines(text, usize::from(height), lines.len()).min(if height < 14 { 3 } else { 6 });
+    let spare = usize::from(height).saturating_sub(filled_line_count(text) + lines.len());
+    let spare = spare.min(if height < 14 { 3 } else { 6 });
     let sql = sql_answers::statement_lines(script, model, (width, spare), theme);
     lines.splice(above..above, sql);
     lines

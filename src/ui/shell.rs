@@ -204,8 +204,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let Some(shell) = view.shown_shell() else { return };
     let (theme, terminal, focused) = (&view.theme, shell.terminal(), view.focused_shell().is_some());
     widgets::clear_area(buf, area, theme);
-    let title = span!(theme.title; "{}Shell on {} ", if focused { "▸" } else { " " }, shell.node);
-    widgets::border_block(focused, theme).borders(Borders::TOP).title(title).render(area, buf);
+    widgets::panel_block(format!("Shell on {}", shell.node), focused, theme).borders(Borders::TOP).render(area, buf);
     let note = match (&shell.ended, terminal.scrollback(), view.selected_node(model)) {
         (Some(why), ..) => span!(theme.bad; "{why}"),
         (None, lines @ 1.., _) => span!(theme.warn; "scrolled back by {lines}"),

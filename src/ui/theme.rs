@@ -83,7 +83,10 @@ pub struct Theme {
     pub dim: Style,
     pub strong: Style,
     pub border: Style,
+    /// The frame of the panel that arrows act on.
     pub focus: Style,
+    /// What a lesson points at.
+    pub highlight: Style,
     pub title: Style,
     pub good: Style,
     pub warn: Style,
@@ -131,6 +134,7 @@ struct Palette {
     dim: u32,
     line: u32,
     focus: u32,
+    highlight: u32,
     good: u32,
     warn: u32,
     bad: u32,
@@ -147,6 +151,7 @@ const DARK: Theme = true_colour_theme(&Palette {
     dim: 0x007f_8c9d,
     line: 0x003b_4757,
     focus: 0x006c_b6ff,
+    highlight: 0x00f0_8cf0,
     good: 0x0052_d1ac,
     warn: 0x00ff_bf5f,
     bad: 0x00ff_7866,
@@ -162,6 +167,7 @@ const LIGHT: Theme = true_colour_theme(&Palette {
     dim: 0x005a_6470,
     line: 0x00b9_c0c9,
     focus: 0x000b_5cad,
+    highlight: 0x00a3_1ca3,
     good: 0x0000_755a,
     warn: 0x0096_5600,
     bad: 0x00b8_2a16,
@@ -178,6 +184,7 @@ const CONTRAST: Theme = true_colour_theme(&Palette {
     dim: 0x00c8_c8c8,
     line: 0x00a0_a0a0,
     focus: 0x0000_ffff,
+    highlight: 0x00ff_80ff,
     good: 0x0000_ff7f,
     warn: 0x00ff_ff00,
     bad: 0x00ff_8a80,
@@ -194,6 +201,7 @@ const COLOUR_BLIND: Theme = true_colour_theme(&Palette {
     dim: 0x0090_9aa8,
     line: 0x003b_4757,
     focus: 0x0056_b4e9,
+    highlight: 0x00ff_ffff,
     good: 0x0056_b4e9,
     warn: 0x00f0_e442,
     bad: 0x00ff_8c3a,
@@ -246,6 +254,7 @@ const fn true_colour_theme(p: &Palette) -> Theme {
         strong: foreground_style(p.text).bold(),
         border: foreground_style(p.line),
         focus: foreground_style(p.focus),
+        highlight: foreground_style(p.highlight).bold(),
         title: foreground_style(p.text).bold(),
         good: foreground_style(p.good),
         warn: foreground_style(p.warn),
@@ -280,6 +289,7 @@ const fn sixteen_colour_theme(named: &AnsiPalette) -> Theme {
         strong: bold,
         border: Style::new().dim(),
         focus: Style::new().fg(named.blue).bold(),
+        highlight: bold.fg(Color::Magenta),
         title: bold,
         good: Style::new().fg(named.good),
         warn: Style::new().fg(named.amber),
@@ -363,7 +373,9 @@ mod tests {
         {
             let theme = Theme::new(ColourMode::Full, shade);
             let background = luminance(theme.base.bg);
-            for style in [theme.base, theme.dim, theme.good, theme.warn, theme.bad, theme.info, theme.key] {
+            for style in
+                [theme.base, theme.dim, theme.good, theme.warn, theme.bad, theme.info, theme.key, theme.highlight]
+            {
                 let own = luminance(style.fg);
                 let ratio = (own.max(background) + 0.05) / (own.min(background) + 0.05);
                 assert!(ratio >= least, "{shade:?} {style:?}: {ratio:.1}");

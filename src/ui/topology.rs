@@ -24,8 +24,12 @@ mod list;
 mod mesh;
 mod ring;
 mod side;
+mod strip;
 
 pub(super) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
+    if area.height == 1 {
+        return strip::render(buf, area, lab, view);
+    }
     let inner = widgets::draw_panel_frame(buf, area, "Cluster", view.focus == Panel::Cluster, &view.theme);
     let count = metrics::plural(lab.iter().map(|model| model.nodes.len()).sum(), "node");
     if lab.group_count() > 1 {
@@ -130,6 +134,9 @@ pub(super) fn node_area(area: Rect, lab: &Lab, view: &View, name: &NodeName) -> 
 
 /// Every node that is drawn, with the number of its group.
 fn node_areas<'a>(area: Rect, lab: &'a Lab, view: &View) -> Vec<(usize, &'a NodeName, Rect)> {
+    if area.height == 1 {
+        return strip::layout(area, lab, view).into_iter().map(|node| (node.group, node.name, node.area)).collect();
+    }
     let inner = widgets::inside_border(area);
     let of_group = |tree: NodeTree<'a>, area: Rect, boxes: Vec<Rect>| {
         let found = if boxes.is_empty() { list::layout(&tree, area, view) } else { (0..).zip(boxes).collect() };

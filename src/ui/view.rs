@@ -81,6 +81,13 @@ impl Panel {
         }
     }
 
+    /// Whether it needs 80 columns and 10 lines. The panels listed here fit beside the cluster on a screen of 80 columns.
+    pub(super) fn is_diagram(self) -> bool {
+        use Panel as P;
+        let tables = [P::Replication, P::Commits, P::Words, P::Writes, P::Reads, P::Compared, P::Slots, P::Journal];
+        !tables.contains(&self) && ![P::Latency, P::Throughput, P::Cluster, P::Lesson, P::Shell].contains(&self)
+    }
+
     /// The panel that a lesson points at, unless it points at a node.
     pub(super) fn for_highlight(target: &HighlightTarget) -> Option<Self> {
         let HighlightTarget::Part(part) = target else { return None };
@@ -181,6 +188,11 @@ pub enum Medium {
 }
 
 impl Medium {
+    /// Whether keys work in it, so that it shows tabs, the focus and the selection.
+    pub(super) fn has_keys(self) -> bool {
+        self == Self::Terminal
+    }
+
     /// The lines at the bottom that aren't in the frame: the keys, and the timeline that only the past has.
     pub(super) fn hidden_bottom_rows(self, is_past: bool) -> u16 {
         match self {
@@ -267,7 +279,8 @@ impl View {
 
     /// The selected node, if this is the group shown: the cluster panel draws the others, too.
     pub(super) fn selected_node_in_group<'a>(&self, model: Model<'a>) -> Option<&'a NodeName> {
-        self.selected_node(model).filter(|_| model.number == self.group).map(|node| &node.name)
+        let is_marked = model.number == self.group && (self.medium.has_keys() || self.node.is_some());
+        self.selected_node(model).filter(|_| is_marked).map(|node| &node.name)
     }
 
     /// Whether the lesson has a panel.
@@ -368,6 +381,9 @@ impl View {
         };
         if let Some(group) = pointed.or_else(shown).filter(|group| *group != self.group) {
             (self.group, self.node) = (group, None);
+        }
+        if !marked.is_empty() {
+            self.recent.clear();
         }
         let mut parts = marked.iter().filter_map(Panel::for_highlight);
         let has_own_pane = matches!(self.focus, Panel::Cluster | Panel::Lesson | Panel::Shell);

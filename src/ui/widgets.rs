@@ -61,13 +61,22 @@ pub(super) fn draw_scrolled_text(buf: &mut Buffer, area: Rect, text: Vec<Line<'_
     lines(buf, area, text.into_iter().skip(first));
 }
 
-/// The frame of a panel or of a node. The focused one is heavy, so that it needs no colour.
-pub(super) fn border_block(focused: bool, theme: &Theme) -> Block<'static> {
-    let (kind, style) = if focused { (BorderType::Thick, theme.focus) } else { (BorderType::Rounded, theme.border) };
+/// The frame of a node. The selected one is heavy, so that it needs no colour.
+pub(super) fn border_block(selected: bool, theme: &Theme) -> Block<'static> {
+    let (kind, style) = if selected { (BorderType::Thick, theme.strong) } else { (BorderType::Rounded, theme.border) };
     Block::bordered().border_type(kind).border_style(style)
 }
 
-/// A frame with a title, which has a mark if it is focused; returns the area inside.
+/// The frame of a panel. The focused one's title has a mark and is in reverse, so that it needs no colour.
+pub(super) fn panel_block<'a>(title: impl Into<Line<'a>>, focused: bool, theme: &Theme) -> Block<'a> {
+    let mut spans = vec![Span::raw(if focused { "▸" } else { " " })];
+    spans.extend(title.into().spans);
+    spans.push(Span::raw(" "));
+    let (border, title) = if focused { (theme.focus, theme.key.reversed()) } else { (theme.border, theme.title) };
+    Block::bordered().border_type(BorderType::Rounded).border_style(border).title(Line::from(spans).style(title))
+}
+
+/// Draws a panel's frame with its title, and returns the area inside.
 pub(super) fn draw_panel_frame<'a>(
     buf: &mut Buffer,
     area: Rect,
@@ -75,10 +84,7 @@ pub(super) fn draw_panel_frame<'a>(
     focused: bool,
     theme: &Theme,
 ) -> Rect {
-    let mut spans = vec![Span::raw(if focused { "▸" } else { " " })];
-    spans.extend(title.into().spans);
-    spans.push(Span::raw(" "));
-    let block = border_block(focused, theme).title(Line::from(spans).style(theme.title));
+    let block = panel_block(title, focused, theme);
     let inner = block.inner(area);
     block.render(area, buf);
     inner
@@ -205,7 +211,8 @@ pub(super) fn draw_window_frame(
 ) -> Rect {
     let at = centred_area(buf.area, max_size);
     clear_area(buf, at, theme);
-    let inner = draw_panel_frame(buf, at, title, true, theme);
+    panel_block(title, true, theme).border_type(BorderType::Thick).render(at, buf);
+    let inner = inside_border(at);
     let foot = prose::clip(footer, usize::from(at.width).saturating_sub(6));
     if at.height > 2 && !foot.is_empty() {
         let foot = line![" ", foot, " "].style(theme.dim);

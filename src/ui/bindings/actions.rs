@@ -13,11 +13,11 @@ use crate::model::replication::sync_rule::SyncRule;
 use crate::model::{Lab, LabStage, Model, NodeName};
 use crate::ui::bindings::next_steps::has_failed;
 use crate::ui::lesson::sql_answers;
-use crate::ui::topology;
 use crate::ui::view::{KeyResult, Panel, View};
 use crate::ui::windows::confirm::{ConfirmWindow, Confirmation};
 use crate::ui::windows::cursor::{clamped_index, wrapped_index};
 use crate::ui::windows::steps::StepsWindow;
+use crate::ui::{layout, topology};
 
 pub fn selected_node_name(model: Model, view: &View) -> KeyResult<NodeName> {
     Ok(view.require_selected_node(model)?.name.clone())
@@ -281,7 +281,12 @@ fn select_node(lab: &Lab, view: &mut View, by: isize) {
 }
 
 pub fn move_focus(lab: &Lab, view: &mut View, by: isize) {
-    let panels = Panel::all_available(lab.first_group());
+    let mut panels = Panel::all_available(lab.first_group());
+    // After the lesson's text and the cluster comes the panel that the lesson shows.
+    let shown = layout::lesson::highlighted_so_far(lab.group_at(view.group)).next();
+    if let Some(at @ 2..) = panels.iter().position(|panel| Some(*panel) == shown) {
+        panels[2..].rotate_left(at - 2);
+    }
     let now = panels.iter().position(|p| *p == view.focus).unwrap_or(0);
     view.focus_on(panels[wrapped_index(now, by, panels.len())]);
 }

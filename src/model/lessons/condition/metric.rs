@@ -29,6 +29,14 @@ impl Metric {
         self.quantity.current_value(model, self.of.as_ref())
     }
 
+    /// Whether it counts writes that are lost or missing, and there are some. Such a number matters more than any other.
+    pub fn reports_loss(&self, model: Model) -> bool {
+        const LOSSES: [&str; 6] = ["lost", "acked_lost", "lost_if_it_loses", "missing", "discarded", "own_missing"];
+        LOSSES.contains(&self.quantity.name)
+            && self.belongs_to_group(model)
+            && matches!(self.current_value(model), QuantityValue::Number(count) if count > 0.0)
+    }
+
     /// A value in words, such as "s1 is 28 kB behind".
     pub fn describe(&self, value: &QuantityValue) -> String {
         self.prefix_with_group_name(self.quantity.describe(self.of.as_ref(), value))

@@ -103,6 +103,13 @@ impl Script {
         step.map_or(&[], |step| &step.highlights)
     }
 
+    /// The highlights of each text up to the displayed one that has any, the latest first. Those of a task count from its first hint on.
+    pub fn highlights_so_far(&self) -> impl Iterator<Item = &[HighlightTarget]> {
+        let hidden = self.latest_text_index().filter(|_| self.has_open_task() && self.hints == 0);
+        let texts = (0..self.displayed_text_index().map_or(0, |at| at + 1)).rev().filter(move |at| Some(*at) != hidden);
+        texts.filter_map(|at| Some(self.steps.get(at)?.highlights.as_slice())).filter(|all| !all.is_empty())
+    }
+
     /// The number of the current text, from 1, and how many texts there are. Checks and actions don't count.
     pub fn page_number_and_total(&self) -> (usize, usize) {
         (

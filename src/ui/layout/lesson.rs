@@ -1,0 +1,128 @@
+//! The screen during a lesson: the text at the bottom, and above it the cluster and the one panel that the text is about.
+//!
+//! The text's pane depends on the screen and the lesson, not on the text, so that nothing jumps. Only a recipe may take more lines.
+
+use ratatui::layout::Rect;
+
+use crate::model::Model;
+use crate::model::lessons::script::{HighlightTarget, Script, Step};
+use crate::ui::layout::{DIAGRAM, PaneAllocator, split_columns, split_rows};
+use crate::ui::lesson;
+use crate::ui::pane::Pane;
+use crate::ui::view::Panel;
+
+/// Lines above the text on a screen of 80x24, in a lesson without diagrams: enough for three standbys.
+const USUAL_HEIGHT: u16 = 9;
+
+/// Columns that the cluster's drawing needs, and that a table beside it needs.
+const CLUSTER_WIDTH: u16 = 36;
+const TABLE_WIDTH: u16 = 42;
+
+/// Lines of a panel with its frame, at least.
+const PANEL_HEIGHT: u16 = 5;
+
+/// The panels that a text highlights and that exist now, without the cluster.
+fn panels_of<'a>(highlights: &'a [HighlightTarget], model: Model<'a>) -> impl Iterator<Item = Panel> {
+    let panels = highlights.iter().filter_map(Panel::for_highlight);
+    panels.filter(move |panel| *panel != Panel::Cluster && panel.is_available(model))
+}
+
+/// The panels that the lesson has highlighted so far, the latest first.
+pub(in crate::ui) fn highlighted_so_far(model: Model<'_>) -> impl Iterator<Item = Panel> {
+    model.shared.script.iter().flat_map(Script::highlights_so_far).flat_map(move |all| panels_of(all, model))
+}
+
+impl PaneAllocator<'_> {
+    pub(super) fn lay_out_lesson(&mut self, body: Rect) {
+        let mut height = self.height_above_text(body);
+        if self.shows_recipe() {
+            height = height.min(body.height.saturating_sub(lesson::needed_height(body, self.model, self.view)));
+        }
+        let (upper, text) = split_rows(body, if height < PANEL_HEIGHT { 0 } else { height });
+        if !upper.is_empty() {
+            self.lay_out_cluster_and_panel(upper);
+        }
+        self.place_panel(Panel::Lesson, text);
+    }
+
+    /// A recipe is seen whole, unless the user looks at another panel.
+    pub(super) fn shows_recipe(&self) -> bool {
+        let step = self.model.shared.script.as_ref().and_then(Script::displayed_text_step);
+        matches!(self.view.focus, Panel::Cluster | Panel::Lesson) && step.is_some_and(Step::is_recipe)
+    }
+
+    fn height_above_text(&self, body: Rect) -> u16 {
+        let Some(spare) = body.height.checked_sub(20) else { return (body.height * 38 / 100).max(PANEL_HEIGHT) };
+        let steps = self.model.shared.script.iter().flat_map(|script| &script.steps);
+        let has_diagram =
+            steps.flat_map(|step| &step.highlights).filter_map(Panel::for_highlight).any(Panel::is_diagram);
+        let text = 20 - if has_diagram { DIAGRAM.1 } else { USUAL_HEIGHT };
+        body.height - (text + spare / 2).min((body.height * 30 / 100).max(15))
+    }
+
+    /// Side by side if both fit; else the cluster is above the panel, if need be in one line.
+    pub(super) fn lay_out_cluster_and_panel(&mut self, area: Rect) {
+        let nodes = self.model.nodes.len().max(self.model.shared.group_names.len()) as u16;
+        let drawing = (nodes * 2 + 2).clamp(7, 9);
+        let least = |panel: Panel| if panel.is_diagram() { DIAGRAM } else { (TABLE_WIDTH, 8) };
+        let fits_beside = |panel| area.width >= CLUSTER_WIDTH + least(panel).0;
+        let fits_below = |panel| area.height >= drawing + least(panel).1;
+        let Some(panel) = self.panel_to_show(|panel| fits_beside(panel) || fits_below(panel)) else {
+            return self.place_panel(Panel::Cluster, area);
+        };
+        let (cluster, rest) = if fits_beside(panel) {
+            // The cluster is as wide beside a table as beside a diagram, where that fits.
+            let widest = if fits_beside_diagram(area) { area.width - DIAGRAM.0 } else { area.width };
+            let share = if area.width < 140 || self.has_groups() { 45 } else { 38 };
+            split_columns(area, (area.width * share / 100).min(widest))
+        } else if fits_below(panel) {
+            split_rows(area, drawing)
+        } else {
+            // The line takes the place of the status's second row, so that the panel has all of the area.
+            let taken = u16::from(self.status.height > 1 && self.status.bottom() == area.y);
+            self.status.height -= taken;
+            split_rows(Rect { y: area.y - taken, height: area.height + taken, ..area }, 1)
+        };
+        self.place_panel(Panel::Cluster, cluster);
+        self.place_lesson_panel(panel, rest);
+    }
+
+    /// The panel in focus; else the text's; else the one last focused or highlighted. A text about the cluster gets the cluster's
+    /// drawing, so only a panel that `leaves_drawing` stays for it.
+    fn panel_to_show(&self, leaves_drawing: impl Fn(Panel) -> bool) -> Option<Panel> {
+        let (model, view, deck) = (self.model, self.view, self.unplaced_panels());
+        let script = model.shared.script.as_ref();
+        let current = script.and_then(|script| panels_of(script.highlights(), model).next());
+        let chosen = Some(view.focus).filter(|panel| deck.contains(panel));
+        let latest = script.and_then(|script| script.highlights_so_far().next());
+        let is_about_cluster = latest.is_none_or(|all| panels_of(all, model).next().is_none());
+        let focused = view.recent.iter().copied().filter(|panel| deck.contains(panel));
+        let mut earlier =
+            focused.chain(highlighted_so_far(model)).chain(self.requested_panels()).chain([Panel::Replication]);
+        chosen.or(current).or_else(|| earlier.find(|panel| !is_about_cluster || leaves_drawing(*panel)))
+    }
+
+    /// A second panel that the text highlights is shown too, if both fit. Tabs would cover the label "look here" and a diagram's legend.
+    fn place_lesson_panel(&mut self, panel: Panel, mut area: Rect) {
+        let highlights = self.model.shared.script.as_ref().map_or(&[][..], Script::highlights);
+        let highlighted: Vec<Panel> = panels_of(highlights, self.model).collect();
+        let height = |panel: Panel| if panel.is_diagram() { DIAGRAM.1 } else { PANEL_HEIGHT };
+        let fits = |other: &Panel| {
+            area.height / 2 >= height(panel).max(height(*other))
+                && (panel.is_diagram() || !other.is_diagram() || area.width >= DIAGRAM.0)
+        };
+        let has_tabs = self.view.medium.has_keys()
+            && (self.view.focus == panel || !(highlighted.contains(&panel) || panel.is_diagram()));
+        let deck = if has_tabs { self.unplaced_panels() } else { Vec::new() };
+        if let Some(second) = highlighted.get(1).copied().filter(|other| highlighted[0] == panel && fits(other)) {
+            let (upper, lower) = split_rows(area, area.height.div_ceil(2));
+            self.place_panel(second, lower);
+            area = upper;
+        }
+        self.panes.push(Pane { panel, area, deck });
+    }
+}
+
+fn fits_beside_diagram(area: Rect) -> bool {
+    area.width >= CLUSTER_WIDTH + DIAGRAM.0
+}
