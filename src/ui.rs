@@ -57,6 +57,9 @@ pub use svg::{animated_svg, render_svg};
 pub use theme::{ColourMode, Glyphs, Shade, Theme};
 pub use view::{Panel, View};
 
+/// The columns and rows of a page's picture on a phone: 390 pixels give its letters 13 pixels.
+pub const NARROW_PAGE: (u16, u16) = (46, 21);
+
 /// Draws a lab.
 pub fn render(frame: &mut Frame, lab: &Lab, view: &View) {
     draw_with_screen_setup(frame.buffer_mut(), view, |buf| draw(buf, lab, view));
@@ -64,7 +67,19 @@ pub fn render(frame: &mut Frame, lab: &Lab, view: &View) {
 
 /// The same into a buffer of the view's own size, where there is no terminal.
 pub fn render_to_buffer(lab: &Lab, view: &View) -> Buffer {
-    let whole = Rect::new(0, 0, view.size.0, view.size.1);
+    render_at_size(lab, view, view.size)
+}
+
+/// Both pictures of a page in one buffer: that of the view's size, and below it that for phones.
+pub fn render_page_frame(lab: &Lab, view: &View) -> Buffer {
+    let (mut frame, mut narrow) = (render_to_buffer(lab, view), render_at_size(lab, view, NARROW_PAGE));
+    narrow.area.y = frame.area.bottom();
+    frame.merge(&narrow);
+    frame
+}
+
+fn render_at_size(lab: &Lab, view: &View, (width, height): (u16, u16)) -> Buffer {
+    let whole = Rect::new(0, 0, width, height);
     let mut buf =
         Buffer::empty(Rect { height: whole.height + view.medium.hidden_bottom_rows(view.past.is_some()), ..whole });
     draw_with_screen_setup(&mut buf, view, |buf| draw(buf, lab, view));
@@ -76,7 +91,8 @@ pub fn render_to_buffer(lab: &Lab, view: &View) -> Buffer {
 fn draw_with_screen_setup(buf: &mut Buffer, view: &View, draw: impl FnOnce(&mut Buffer)) {
     let area = buf.area;
     buf.set_style(area, view.theme.base);
-    if area.width >= MIN_SIZE.0 && area.height >= MIN_SIZE.1 {
+    let least = if view.medium == view::Medium::Page { (NARROW_PAGE.0, MIN_SIZE.1) } else { MIN_SIZE };
+    if area.width >= least.0 && area.height >= least.1 {
         draw(buf);
     } else {
         draw_too_small_notice(buf, view);

@@ -113,8 +113,13 @@ pub(super) fn export_view(medium: Medium, size: (u16, u16), shade: Shade) -> Vie
 }
 
 /// Renders a recorded lab with the replay clock, so that it can't be mistaken for a running lab.
-pub(super) fn render_frame(index: &RecordingIndex, lab: &Lab, playing: bool, mut view: View) -> Buffer {
+pub(super) fn render_frame(index: &RecordingIndex, lab: &Lab, playing: bool, view: View) -> Buffer {
+    ui::render_to_buffer(lab, &view_of_recording(index, lab, playing, view))
+}
+
+/// The view with the replay clock at the lab's time.
+pub(super) fn view_of_recording(index: &RecordingIndex, lab: &Lab, playing: bool, mut view: View) -> View {
     view.past = Some(playback_status_at(index, lab.shared.now, playing, NORMAL_SPEED, false));
     view.sync_with_lesson(lab);
-    ui::render_to_buffer(lab, &view)
+    view
 }

@@ -19,7 +19,8 @@ pub fn write_lab_reports(
     let embedded_player = || {
         let bytes = recording()?;
         let (index, _) = RecordingIndex::load(&bytes).ok()?;
-        let (player, _) = page::render_player_fragment(&index, &bytes, page::SIZE, page::SHADES).ok()?;
+        let (player, _) =
+            page::render_player_fragment(&index, &bytes, page::SIZE, page::SHADES, &page::Host::Report).ok()?;
         Some((player, page::html::STYLE))
     };
     write_report_files(paths, |format| {

@@ -22,15 +22,14 @@ pub struct Animation {
 }
 
 impl Animation {
-    /// An empty animation for dark and light pages. Its cells have no style yet, so the first frame is sent in full.
-    pub fn new((width, height): (u16, u16), themes: [Theme; 2]) -> Self {
-        let cells = usize::from(width) * usize::from(height);
-        Self { themes, styles: Vec::new(), before: vec![(' ', usize::MAX); cells] }
+    /// An empty animation for dark and light pages. The first frame is sent in full.
+    pub fn new(themes: [Theme; 2]) -> Self {
+        Self { themes, styles: Vec::new(), before: Vec::new() }
     }
 
     /// Forgets the last frame, so that the next one is sent in full.
     pub fn forget_last_frame(&mut self) {
-        self.before.fill((' ', usize::MAX));
+        self.before.clear();
     }
 
     /// Takes a frame in the first theme and returns what changed. `other` draws it in the second theme, for new styles.
@@ -49,6 +48,7 @@ impl Animation {
             now.push((if covered { COVERED } else { cell.symbol().chars().next().unwrap_or(' ') }, number));
             covered = !covered && cell.symbol().width() > 1;
         }
+        self.before.resize(now.len(), (' ', usize::MAX));
         let changes = encode_cell_diff(&self.before, &now);
         self.before = now;
         changes

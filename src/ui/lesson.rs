@@ -8,7 +8,7 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{Borders, Widget};
 
 use crate::model::Model;
-use crate::model::lessons::condition::Condition;
+use crate::model::lessons::condition::{Condition, Metric};
 use crate::model::lessons::script::{Script, Step};
 use crate::model::work::exam::Grade;
 use crate::ui::theme::Theme;
@@ -195,13 +195,20 @@ fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec
     // The instructions of a "Your turn" say enough.
     let all = queried.chain(goal.iter().enumerate().map(asked)).filter(|_| script.has_open_task());
     let mut spans = Vec::new();
-    for ((sign, style), text) in all.chain(shown.map(|metric| (("◆\u{a0}", theme.key), view.metric(metric, model)))) {
+    let current = |metric: &Metric| {
+        let sign = if metric.reports_loss(model) { ("✖\u{a0}", theme.bad) } else { ("◆\u{a0}", theme.key) };
+        (sign, view.metric(metric, model))
+    };
+    for ((sign, style), text) in all.chain(shown.map(current)) {
         if !spans.is_empty() {
             spans.push(Span::raw("  "));
         }
         // Blanks that don't break keep a metric on one line, if it fits into one.
         let text = if prose::width(&text) + 2 <= width { text.replace(' ', "\u{a0}") } else { text };
-        spans.extend([Span::styled(sign, style), Span::styled(text, theme.strong)]);
+        spans.extend([
+            Span::styled(sign, style),
+            Span::styled(text, if style == theme.bad { style.bold() } else { theme.strong }),
+        ]);
     }
     let mut lines = if spans.is_empty() { Vec::new() } else { prose::wrap_spans(&spans, width, 0) };
     for span in lines.iter_mut().flat_map(|line| &mut line.spans) {

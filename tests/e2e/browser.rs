@@ -18,6 +18,12 @@ const PLAYS: &str = "document.body.classList.contains('plays') && $('screen').in
 const FITS: &str =
     "document.documentElement.scrollWidth <= innerWidth && $('screen').scrollWidth <= $('screen').clientWidth";
 
+/// Playback has paused at a text.
+const STOPPED: &str = "$('play').ariaLabel === 'Play'";
+/// The button that continues is whole in the window, and the picture's letters have at least 13 pixels.
+const IN_REACH: &str = "$('on').getBoundingClientRect().bottom <= innerHeight && $('on').getBoundingClientRect().top >= 0 \
+                        && parseFloat($('screen').style.fontSize) >= 13";
+
 fn run(env: &TestEnv, words: &[&str]) -> String {
     let out = env.replab(words).current_dir(env.path()).output().unwrap();
     assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
@@ -39,7 +45,7 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
     let env = TestEnv::prepared(Backend::Process);
     run(&env, &["export", "07", "--page", "07.html"]);
     let script = scenario::load("07").unwrap().script;
-    for (size, scheme) in [((390, 844), "light"), ((1280, 720), "light"), ((1920, 1080), "dark")] {
+    for (size, scheme) in [((390, 720), "light"), ((1280, 720), "light"), ((1920, 1080), "dark")] {
         let mut browser = Browser::start(size);
         browser.call(
             "Emulation.setEmulatedMedia",
@@ -49,9 +55,12 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
         browser.until(PLAYS);
         (0..6).for_each(|_| browser.press(">"));
         let mut is_first = true;
-        for (at, _) in script.steps.iter().enumerate().filter(|(_, step)| step.is_text()) {
-            browser.until(&format!("{TEXT}.dataset.step == {at} && ({ASKS} || !$('on').hidden)"));
+        let texts: Vec<usize> = (0..script.steps.len()).filter(|at| script.steps[*at].is_text()).collect();
+        let questions = texts.iter().filter(|at| script.question_at_step(**at).is_some()).count();
+        for &at in &texts[..texts.len() - 1] {
+            browser.until(&format!("{TEXT}.dataset.step == {at} && {STOPPED}"));
             browser.until(FITS);
+            browser.until(IN_REACH);
             let Some(question) = script.question_at_step(at) else {
                 browser.click("#on");
                 continue;
@@ -68,7 +77,14 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
                 browser.until_text("✖ Not quite");
             }
         }
-        browser.until_text("You answered 1 of 2 questions correctly");
+        browser.until_text(&format!("You answered 1 of {questions} questions correctly"));
+        browser.until_text("replab play 08");
+        for (button, order) in [("#back", texts.iter().rev().collect::<Vec<_>>()), ("#next", texts.iter().collect())] {
+            for at in &order[1..] {
+                browser.click(button);
+                assert_eq!(browser.eval(&format!("Number({TEXT}.dataset.step)")), **at, "{button} moves by one text");
+            }
+        }
         let end = browser.eval("$('screen').innerText");
         browser.drag("#bar", 0.99, 0.3);
         browser.until("Math.abs($('bar').value / $('bar').max - 0.3) < 0.05");
@@ -76,6 +92,29 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
         browser.press("End");
         assert_eq!(browser.eval("$('screen').innerText"), end);
     }
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn page_hides_a_solution_until_asked_and_slows_quick_events_down() {
+    let env = TestEnv::prepared(Backend::Process);
+    let recordings = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recordings");
+    run(&env, &["course", "site", "51", "52", "--from", recordings.to_str().unwrap()]);
+    let mut browser = Browser::start((390, 720));
+    browser.open(&url(&env, "site/51-lose-nothing-while-p-dies.html"));
+    browser.until(PLAYS);
+    browser.until_text("Prepare the cluster");
+    let text = browser.text().to_lowercase();
+    assert!(!text.contains("any 1") && !text.contains("look here") && text.contains("play the solution"), "{text}");
+    browser.click("article:not([hidden]) .solution summary");
+    browser.until_text("sync any 1 (s1, s2)");
+    // Setting the rule took milliseconds.
+    browser.click("#on");
+    browser.until_text("Slowed down · sync any 1 (s1, s2)");
+    browser.press("End");
+    browser.until_text("Next lesson");
+    browser.click("#on");
+    browser.until("location.href.endsWith('52-survive-one-slow-standby.html')");
 }
 
 #[test]

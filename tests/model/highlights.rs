@@ -172,3 +172,83 @@ fn large_print_shows_the_essentials() {
         assert_snapshot!(format!("large_lost_{}x{}", size.0, size.1), picture(&model, &large(), size));
     }
 }
+
+/// Letters that the large font lacks are not dropped.
+#[test]
+fn large_print_falls_back_to_normal_letters() {
+    let third_row = |heading: &str| {
+        let drawn = picture(&reads(models::frozen(), heading, &[]), &View { large: true, ..view() }, (80, 24));
+        drawn.lines().nth(3).unwrap().replace(' ', "")
+    };
+    assert_eq!(third_row("# Что будет с таблицей?"), "ЧТОБУДЕТСТАБЛИЦЕЙ?");
+    assert_eq!(third_row("# 结果"), "结果");
+    assert!(third_row("# Größe: was läuft’s?").contains(['▀', '▄', '▌', '▐']));
+}
+
+/// Of several metrics the loss is enlarged, wherever it stands and however long ago it was counted.
+#[test]
+fn large_print_prefers_the_loss() {
+    let mut model = models::promoted();
+    model.groups[0].verification.as_mut().unwrap().unread.clear();
+    let mut script = text("", &[]);
+    script.steps[0].kind = StepKind::Observe("# Afterwards".into());
+    script.steps[0].show = ["acked", "lost"].map(|metric| metric.parse().unwrap()).into();
+    model.shared.script = Some(script);
+    let drawn = picture(&model, &View { glyphs: Glyphs::Console, large: true, ..view() }, (80, 24));
+    assert_eq!(drawn.lines().nth(3).unwrap().trim(), "7 ACKNOWLEDGED WRITES ARE LOST");
+}
+
+/// Only a recipe moves the text's upper edge.
+#[test]
+fn text_stays_in_place_throughout_each_lesson() {
+    for (name, file) in replab::scenario::SHIPPED.iter().step_by(3) {
+        let script = replab::scenario::parse(name, file).unwrap().script;
+        for size in [(60, 20), (80, 24), (160, 45)] {
+            let texts =
+                (0..script.steps.len()).filter(|at| script.steps[*at].is_text() && !script.steps[*at].is_recipe());
+            let edge = |at| {
+                let drawn = picture(&crate::readable::reads(&script, at), &view(), size);
+                drawn.lines().position(|line| line.contains("─ text ")).expect(&drawn)
+            };
+            let edges: Vec<usize> = texts.map(edge).collect();
+            assert!(edges.iter().all(|edge| *edge == edges[0]), "{name} {size:?}: {edges:?}");
+        }
+    }
+}
+
+/// The one panel is the user's, else the text's, else that of the last text that had one.
+#[test]
+fn lesson_shows_one_panel() {
+    let titles = ["Replication from", "Commits waiting", "In words", "Writes ·", "Commit latency", "Slots and disk"];
+    for size in SIZES {
+        let mut model = reads(models::frozen(), "One.", &["slots"]);
+        let more = [text("Two.", &[]), text("Three.", &["waiting"])].map(|mut script| script.steps.remove(0));
+        model.shared.script.as_mut().unwrap().steps.extend(more);
+        let mut view = view();
+        let mut shown = |at: usize, keys: &[Key]| {
+            model.shared.script.as_mut().unwrap().at = at;
+            view.sync_with_lesson(&model);
+            keys.iter().for_each(|key| drop(view.handle_input(&model, KeyInput::Key(*key))));
+            let drawn = picture(&model, &view, size);
+            assert!(drawn.contains("❄ s1") && drawn.contains("─ text "), "{drawn}");
+            titles.into_iter().filter(|title| drawn.contains(title)).collect::<Vec<_>>()
+        };
+        assert_eq!(shown(0, &[]), ["Slots and disk"]);
+        assert_eq!(shown(1, &[]), ["Slots and disk"]);
+        assert_eq!(shown(2, &[]), ["Commits waiting"]);
+        assert_eq!(shown(2, &[Key::Tab, Key::Tab]), ["In words"]);
+        assert_eq!(shown(2, &[Key::Esc]), ["Commits waiting"]);
+    }
+}
+
+/// Focus is a title in reverse, selection a heavy box, and "look here" a double frame.
+#[test]
+fn focus_selection_and_highlight_differ_without_colour() {
+    use replab::ui::{ColourMode, Shade, render_to_buffer};
+    let view = View { size: (120, 35), ..View::new(ColourMode::None, Shade::Dark) };
+    let buf = render_to_buffer(&reads(models::frozen(), "Look.", &["waiting"]), &view);
+    let count = |symbol: &str| buf.content.iter().filter(|cell| cell.symbol() == symbol).count();
+    assert_eq!((count("┛"), count("╝")), (1, 1));
+    assert_eq!((buf[(0, 3)].symbol(), buf[(1, 3)].symbol()), ("╭", "▸"));
+    assert!(buf[(2, 3)].modifier.contains(ratatui::style::Modifier::REVERSED));
+}

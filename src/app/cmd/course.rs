@@ -23,14 +23,14 @@ pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: O
     let load = |name: &&str| scenario::load_with(name, scenario::Edition::default(), common.consent());
     let lessons = names.iter().map(load).collect::<Result<Vec<_>, _>>()?;
     fs::create_dir_all(dir).wrap_err_with(|| format!("can't create {}", dir.display()))?;
-    let (mut written, mut worst) = (Vec::new(), exit::OK);
+    let (mut written, mut worst) = (Vec::<Scenario>::new(), exit::OK);
     for (name, lesson) in names.into_iter().zip(lessons) {
         let recording = from.unwrap_or(dir).join(recording_file_name(&lesson.script));
         let code = if from.is_some() { exit::OK } else { record_lesson_if_outdated(common, name, &recording).await? };
         match replay::from_file(&recording, true) {
             _ if code >= exit::HUNG_UP => return Ok(code),
             Ok(recorded) if code == exit::OK && recorded.end.shared.lesson().is_some_and(finished_without_failures) => {
-                write_lesson_page(common, dir, &lesson.script, &recorded)?;
+                copy_recording(dir, &lesson.script, &recorded)?;
                 written.push(lesson);
             }
             _ => {
@@ -42,11 +42,23 @@ pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: O
             }
         }
     }
+    let stems: Vec<String> = written.iter().map(|lesson| lesson.script.file_stem().to_owned()).collect();
     // Pages of earlier runs stay in the index.
-    let paged = SHIPPED.iter().filter(|(name, _)| dir.join(format!("{name}.html")).exists());
+    let has_page = |name: &str| stems.iter().any(|stem| stem == name) || dir.join(format!("{name}.html")).exists();
+    let paged = SHIPPED.iter().filter(|(name, _)| has_page(name));
     let mut listed = paged.map(|(name, _)| scenario::load(name)).collect::<Result<Vec<_>, _>>()?;
-    written.retain(|own| listed.iter().all(|shipped| shipped.script.file_stem() != own.script.file_stem()));
-    listed.extend(written);
+    for own in written {
+        match listed.iter_mut().find(|shipped| shipped.script.file_stem() == own.script.file_stem()) {
+            Some(shipped) => *shipped = own,
+            None => listed.push(own),
+        }
+    }
+    // Only now is it known which page follows which.
+    for (at, lesson) in listed.iter().enumerate() {
+        if stems.iter().any(|stem| stem == lesson.script.file_stem()) {
+            write_lesson_page(common, dir, &lesson.script, listed.get(at + 1).map(|next| &next.script))?;
+        }
+    }
     write_file(common, &dir.join("index.html"), &render_index_page(&listed))?;
     Ok(worst)
 }
@@ -77,17 +89,23 @@ fn recording_file_name(script: &Script) -> String {
     format!("{}.{}", script.file_stem(), recorder::EXTENSION)
 }
 
-fn write_lesson_page(common: &GlobalOptions, dir: &Path, script: &Script, recorded: &Recording) -> Result<()> {
-    // Rewritten: a lab's own recording is readable only by its owner, and this copy must be as readable as the page.
+/// Writes the recording again: a lab's own is readable only by its owner, and this copy must be as readable as the page.
+fn copy_recording(dir: &Path, script: &Script, recorded: &Recording) -> Result<()> {
     let recording = dir.join(recording_file_name(script));
     let fresh = recording.with_extension("new");
     let copied = fs::write(&fresh, &recorded.bytes).and_then(|()| fs::rename(&fresh, &recording));
-    copied.wrap_err_with(|| format!("can't write {}", recording.display()))?;
-    let mut body = Markup::default();
+    copied.wrap_err_with(|| format!("can't write {}", recording.display()))
+}
+
+fn write_lesson_page(common: &GlobalOptions, dir: &Path, script: &Script, next: Option<&Script>) -> Result<()> {
+    let recorded = replay::from_file(&dir.join(recording_file_name(script)), true)?;
+    let host =
+        page::Host::Course { next: next.map(|next| (format!("./{}.html", next.file_stem()), next.title.as_str())) };
+    let (mut body, _) =
+        page::render_player_fragment(&recorded.index, &recorded.bytes, page::SIZE, page::SHADES, &host)?;
     body.open("nav", &[]).text_element("a", &[("href", &"index.html")], "All lessons");
     body.open("span", &[]).inline_markdown(&play_instructions(script)).close();
     body.text_element("a", &[("href", &format!("./{}", recording_file_name(script)))], "Recording").close();
-    body.append(page::render_player_fragment(&recorded.index, &recorded.bytes, page::SIZE, page::SHADES)?.0);
     write_file(
         common,
         &dir.join(format!("{}.html", script.file_stem())),

@@ -1,7 +1,8 @@
 //! The page's HTML. All user-written text goes through [`Markup`], which escapes it.
 
-use crate::app::page::PausePoint;
-use crate::model::lessons::script::QuizQuestion;
+use crate::app::page::capture::PausePoint;
+use crate::app::page::{Host, describe_next_shipped_lesson};
+use crate::model::lessons::script::{QuizQuestion, Script, Step};
 use crate::report::markup::Markup;
 use crate::ui::lesson::words::{ExecutedSql, LessonText};
 
@@ -29,9 +30,36 @@ pub(in crate::app) fn page(title: &str, summary: &str, body: Markup) -> String {
 }
 
 /// The player of a recording. `animation` is compressed.
-pub(super) fn recording_player_markup(stops: &[PausePoint], animation: &str) -> Markup {
+pub(super) fn recording_player_markup(
+    stops: &[PausePoint],
+    script: Option<&Script>,
+    host: &Host,
+    animation: &str,
+) -> Markup {
+    let mut texts = Markup::default();
+    for stop in stops {
+        let mut article = text(stop.step, &stop.words);
+        if let Some(script) = script.filter(|_| stop.words.kind == "task" && !matches!(host, Host::Report)) {
+            write_hints_and_solution(&mut article, script, stop.step);
+        }
+        texts.append(article);
+    }
+    texts.open("div", &[("id", &"end"), ("hidden", &"")]).text_element("p", &[("id", &"score")], "");
+    match (host, script.and_then(|script| describe_next_shipped_lesson(&script.name))) {
+        (Host::Course { next: Some((file, title)) }, _) => {
+            texts
+                .open("p", &[])
+                .text("Next lesson: ")
+                .text_element("a", &[("id", &"onward"), ("href", file)], title)
+                .close();
+        }
+        (Host::File, Some(sentence)) => {
+            texts.block_markdown(&sentence);
+        }
+        _ => {}
+    }
     let mut page = Markup::default();
-    write_player_and_lesson_text(&mut page, stops);
+    write_player(&mut page, texts);
     page.text_element("script", &[("type", &"text/plain"), ("id", &"film")], animation);
     write_script_element(&mut page, RECORDED);
     page
@@ -43,7 +71,7 @@ pub(in crate::app) fn live() -> String {
     body.open("nav", &[]).text_element("span", &[("id", &"state"), ("role", &"status")], "Connecting");
     body.text_element("button", &[("id", &"now"), ("hidden", &"")], "Back to now (t)");
     body.text_element("button", &[("id", &"stuck"), ("aria-pressed", &false)], "I'm stuck").close();
-    write_player_and_lesson_text(&mut body, &[]);
+    write_player(&mut body, Markup::default());
     write_script_element(&mut body, LIVE);
     page("replab", "", body)
 }
@@ -53,21 +81,23 @@ fn write_script_element(page: &mut Markup, start: &'static str) {
     page.open("script", &[]).raw("//<![CDATA[\n").raw(SCREEN).raw(PLAYER).raw(start).raw("//]]>").close();
 }
 
-fn write_player_and_lesson_text(page: &mut Markup, stops: &[PausePoint]) {
-    page.open("main", &[]);
-    write_player(page);
-    page.open("section", &[("id", &"words"), ("aria-label", &"Lesson")]);
-    page.open("div", &[("id", &"texts"), ("aria-live", &"polite")]);
-    for stop in stops {
-        page.append(text(stop.step, &stop.words));
-    }
-    page.text_element("p", &[("id", &"end"), ("hidden", &"")], "").close();
-    page.text_element("button", &[("id", &"on"), ("hidden", &"")], "Continue").close().close();
+/// The picture, the texts, the time bar, and the buttons that stay at the bottom of the window.
+fn write_player(page: &mut Markup, texts: Markup) {
+    page.open("main", &[]).open("section", &[("id", &"picture")]);
+    page.text_element("div", &[("id", &"screen"), ("role", &"group"), ("aria-label", &"Lab screen")], "");
+    page.text_element("p", &[("id", &"act")], "").close();
+    page.open("section", &[("id", &"texts"), ("aria-label", &"Lesson"), ("aria-live", &"polite")])
+        .append(texts)
+        .close();
+    write_time_controls(page);
+    page.open("section", &[("id", &"steps"), ("aria-label", &"Texts")]);
+    page.text_element("button", &[("id", &"back"), ("title", &"Previous text: key Backspace")], "◀ Back");
+    page.text_element("button", &[("id", &"on"), ("title", &"Key Space")], "Continue");
+    page.text_element("button", &[("id", &"next"), ("title", &"Next text: key n")], "Next ▶").close().close();
 }
 
-fn write_player(page: &mut Markup) {
+fn write_time_controls(page: &mut Markup) {
     page.open("section", &[("id", &"player"), ("aria-label", &"Playback")]);
-    page.text_element("div", &[("id", &"screen"), ("role", &"group"), ("aria-label", &"Lab screen")], "");
     page.open("div", &[("id", &"line")]);
     page.empty_element(
         "input",
@@ -75,20 +105,16 @@ fn write_player(page: &mut Markup) {
     );
     page.text_element("div", &[("id", &"marks")], "").close();
     page.open("div", &[("id", &"controls")]);
-    for (id, key, label, text) in [
-        ("play", "Space", "Play", "▶ Play"),
-        ("back", "[", "Previous action", "Back"),
-        ("next", "]", "Next action", "Next"),
-        ("slower", "<", "Slower", "Slower"),
-        ("faster", ">", "Faster", "Faster"),
-    ] {
+    for (id, key, label, text) in
+        [("play", "Space", "Play", "▶ Play"), ("slower", "<", "Slower", "Slower"), ("faster", ">", "Faster", "Faster")]
+    {
         page.text_element(
             "button",
             &[("id", &id), ("aria-label", &label), ("title", &format!("{label}: key {key}"))],
             text,
         );
     }
-    page.text_element("span", &[("id", &"clock")], "").text_element("span", &[("id", &"act")], "").close();
+    page.text_element("span", &[("id", &"clock")], "").close();
     page.close();
 }
 
@@ -104,14 +130,30 @@ pub(in crate::app) fn text(step: usize, words: &LessonText) -> Markup {
         write_quiz_choices(&mut page, question);
     }
     page.open("ul", &[("class", &"figures"), ("aria-live", &"off")]);
-    for metric in &words.metrics {
-        page.text_element("li", &[], metric);
+    for (at, metric) in words.metrics.iter().enumerate() {
+        page.text_element("li", &[("class", &if words.losses.contains(&at) { "loss" } else { "" })], metric);
     }
     page.close();
     for one in &words.sql {
         write_executed_sql(&mut page, one);
     }
     page
+}
+
+/// Each stays folded until the reader asks for it.
+fn write_hints_and_solution(page: &mut Markup, script: &Script, task_step: usize) {
+    if script.steps.get(task_step).is_none_or(|step| step.kind_name() != "task") {
+        return;
+    }
+    let (hints, solution) = script.hints_and_solution(task_step);
+    for (number, hint) in (1..).zip(hints) {
+        page.open("details", &[]).text_element("summary", &[], &format!("Hint {number}")).block_markdown(hint).close();
+    }
+    let commands: Vec<String> = solution.iter().flat_map(Step::commands).map(ToString::to_string).collect();
+    if !commands.is_empty() {
+        page.open("details", &[("class", &"solution")]).text_element("summary", &[], "A solution");
+        page.text_element("pre", &[], &commands.join("\n")).close();
+    }
 }
 
 fn write_quiz_choices(page: &mut Markup, question: &QuizQuestion) {

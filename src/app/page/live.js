@@ -30,8 +30,9 @@
     answered: (step, choice) => send({ vote: { step, choice } }),
     moved: (frame, text) => {
       [isNow, step] = [frame === animation.frames.length - 1, Number(text?.dataset.step ?? 0)];
-      const metrics = animation.metrics[frame] ?? [];
-      const item = (textContent) => Object.assign(document.createElement("li"), { textContent });
+      const [metrics = [], losses = []] = animation.metrics[frame] ?? [];
+      const item = (textContent, n) =>
+        Object.assign(document.createElement("li"), { textContent, className: losses.includes(n) ? "loss" : "" });
       const list = text?.querySelector(".figures");
       if (list && list.textContent !== metrics.join("")) list.replaceChildren(...metrics.map(item));
       renderState();
@@ -56,13 +57,13 @@
     if (event.looks) paint(event.looks);
     if (event.text && event.text !== shown) {
       // The lab has escaped all user-written text.
-      $("end").insertAdjacentHTML("beforebegin", (shown = event.text));
-      $("end").previousElementSibling.hidden = true;
+      $("texts").insertAdjacentHTML("beforeend", (shown = event.text));
+      $("texts").lastElementChild.hidden = true;
       animation.stops.push(animation.frames.length);
     }
     for (const mark of event.marks ?? []) animation.marks.push([animation.frames.length, ...mark]);
     animation.frames.push(event.frame);
-    animation.metrics.push(event.figures);
+    animation.metrics.push([event.figures, event.losses]);
     animation.asks = event.asks;
     const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)").matches;
     redrawTimer ??= setTimeout(() => { redrawTimer = undefined; playback.refresh(); }, reducedMotion ? 1000 : 30);

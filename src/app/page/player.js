@@ -3,7 +3,7 @@ const player = (animation, live) => {
   const SPEEDS = [0.25, 0.5, 1, 2, 4, 8, 16, 32, 64];
   const texts = $("texts").getElementsByTagName("article");
   const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
-  const screen = new Screen($("screen"), animation);
+  let screen = new Screen($("screen"), animation);
   let last = 0;
 
   // ---- Time. `text` is the one shown; playback is paused at it while `atStop`.
@@ -24,6 +24,20 @@ const player = (animation, live) => {
   // Screen readers announce a text again each time it is set.
   const write = (element, content) => element.textContent === content || (element.textContent = content);
 
+  const isEnd = () => !live && text >= 0 && text === texts.length - 1;
+  const mainLabel = () => {
+    if (playing) return "❚❚ Pause";
+    if (isAsking()) return "Choose an answer";
+    if (frame === last) return $("onward") ? "Next lesson" : "Start again";
+    return atStop && texts[text].dataset.kind === "task" ? "Play the solution" : "Continue";
+  };
+  const score = () => {
+    const verdicts = [...$("texts").querySelectorAll(".verdict")];
+    const count = (some) => new Set(some.map((one) => one.dataset.of)).size;
+    const [right, all] = [count(verdicts.filter(isRight)), count(verdicts)];
+    return all === 0 ? "" : ` You answered ${right} of ${all} question${all > 1 ? "s" : ""} correctly.`;
+  };
+
   const render = () => {
     [...texts].forEach((one, n) => (one.hidden = n !== text));
     document.body.classList.toggle("asks", isAsking());
@@ -33,18 +47,27 @@ const player = (animation, live) => {
     });
     const verdict = texts[text]?.querySelector(".verdict");
     if (verdict) write(verdict, { true: "✔ Right:", false: "✖ Not quite. The answer is:" }[isRight(verdict)] ?? "The answer is:");
-    $("on").hidden = !atStop || isAsking() || frame === last;
-    $("end").hidden = Boolean(live) || texts.length === 0 || frame < last;
-    const right = new Set([...$("texts").querySelectorAll(".verdict")].filter(isRight).map((one) => one.dataset.of)).size;
-    write($("end"), "This is the end of the lesson." + (answers.size > 0 ? ` You answered ${right} of ${answers.size} questions correctly.` : ""));
+    if (verdict) verdict.dataset.was = isRight(verdict) ?? "";
+    $("on").hidden = Boolean(live) || texts.length === 0;
+    write($("on"), mainLabel());
+    if (!live) {
+      $("end").hidden = !isEnd();
+      write($("score"), "This is the end of the lesson." + score());
+    }
     const isMoving = playing || (live && frame === last);
     write($("play"), isMoving ? "❚❚ Pause" : "▶ Play");
     $("play").setAttribute("aria-label", isMoving ? "Pause" : "Play");
     $("bar").value = frame;
     const pace = speed === 2 ? "" : ` ×${SPEEDS[speed]}`;
-    $("clock").textContent = `${clock(frame)} of ${clock(last)}${pace}`;
+    // A lesson's page skips and stretches time, so only the picture's clock is the lab's.
+    const position = !live && text >= 0 ? `Text ${text + 1} of ${texts.length}` : `${clock(frame)} of ${clock(last)}`;
+    $("clock").textContent = position + pace;
     $("bar").setAttribute("aria-valuetext", $("clock").textContent);
-    $("act").textContent = animation.marks.findLast(([at]) => at <= frame)?.[1] ?? "";
+    // At a text the next action may have begun already, and it may be a task's solution.
+    const from = texts.length > 0 && !live ? animation.stops[text] ?? 0 : 0;
+    const action = animation.marks.findLast(([at]) => from <= at && at <= frame)?.[1] ?? "";
+    const isSlowed = animation.slowed?.some(([first, end]) => first <= frame && frame <= end);
+    $("act").textContent = atStop ? "" : [isSlowed && "Slowed down", action].filter(Boolean).join(" · ");
     live?.moved(frame, texts[text]);
   };
 
@@ -84,7 +107,7 @@ const player = (animation, live) => {
   };
   const play = () => {
     if (isAsking() && !live) return choices(text)[0].focus();
-    if (frame === last) return seek(live ? last - 1 : 0);
+    if (frame === last) return seek(live ? last - 1 : animation.stops[0] ?? 0);
     [playing, atStop, since] = [true, false, performance.now()];
     // A text right after this one needs no animation in between.
     if (animation.stops.includes(frame + 1)) advance(frame + 1);
@@ -105,10 +128,25 @@ const player = (animation, live) => {
     const found = forward ? animation.marks.find(([at]) => at > frame) : animation.marks.findLast(([at]) => at < frame);
     seek(found ? found[0] : forward ? last : 0);
   };
+  /// Goes to the next text, or back: from the animation after a text, to that text. Without texts it goes by actions.
+  const turn = (forward) => {
+    if (texts.length === 0) return mark(forward);
+    const n = forward ? text + 1 : text - Number(atStop);
+    if (n >= texts.length) seek(last);
+    else stopAt(Math.max(n, 0));
+    showPicture();
+  };
+  // On a phone the reader may have scrolled down to the end of a text.
+  const showPicture = () => $("picture").getBoundingClientRect().top < 0 && $("picture").scrollIntoView();
+  const proceed = () => {
+    if (frame === last && $("onward")) return $("onward").click();
+    if (!isAsking()) showPicture();
+    toggle();
+  };
   const answer = (n) => {
     if (!isAsking() || !choices(text)[n]) return;
     answers.set(step(text), n);
-    if (!live) return play();
+    if (!live) return proceed();
     live.answered(step(text), n);
     render();
   };
@@ -120,6 +158,7 @@ const player = (animation, live) => {
     " ": toggle, ArrowLeft: seconds(-5), ArrowRight: seconds(5), PageUp: seconds(-60), PageDown: seconds(60),
     Home: () => seek(0), End: () => seek(last), "<": () => pace(-1), ">": () => pace(1), "[": () => mark(false),
     "]": () => mark(true), ".": () => { playing = false; advance(frame + 1); }, t: live && (() => seek(last)),
+    Backspace: () => turn(false), n: () => turn(true),
   };
   addEventListener("keydown", (event) => {
     if (event.ctrlKey || event.metaKey || event.altKey) return;
@@ -128,11 +167,14 @@ const player = (animation, live) => {
     event.preventDefault();
     action();
   });
-  const buttons = { play: toggle, on: play, now: keys.t, back: keys["["], next: keys["]"], slower: keys["<"], faster: keys[">"] };
+  const buttons = { play: toggle, on: proceed, now: keys.t, back: keys.Backspace, next: keys.n, slower: keys["<"], faster: keys[">"] };
   for (const [id, action] of Object.entries(buttons)) $(id)?.addEventListener("click", action);
   $("texts").addEventListener("click", (event) => answer(choices(text).indexOf(event.target.closest("button"))));
   $("bar").addEventListener("input", () => seek(Number($("bar").value)));
-  addEventListener("resize", () => fit($("screen"), animation));
+  addEventListener("resize", () => {
+    if (picture(animation).top !== screen.picture.top) (screen = new Screen($("screen"), animation)).show(frame);
+    fit($("screen"), screen.picture);
+  });
 
   /// Picks up the frames added since the last call. A viewer at the end stays at the end.
   const refresh = () => {
@@ -141,7 +183,7 @@ const player = (animation, live) => {
     const layout = texts.length > 0 ? "lesson" : "bare";
     if (document.querySelector("main").className !== layout) {
       document.querySelector("main").className = layout;
-      fit($("screen"), animation);
+      fit($("screen"), screen.picture);
     }
     animation.marks.filter(([, , isChapter]) => isChapter).forEach(([at, name], n) => {
       const button = $("marks").children[n] ?? $("marks").appendChild(document.createElement("button"));

@@ -15,23 +15,27 @@ const paint = (styles) => {
     styles.map(([, , foreground, background], n) => rule(foreground, background, n)).join("") + "}";
 };
 
+// A frame has two pictures: a wide one, and below it one for phones.
+const phone = matchMedia("screen and (max-width: 620px)");
+const picture = ({ cols, rows, narrow }) => phone.matches ? { top: rows, cols: narrow[0], rows: narrow[1] } : { top: 0, cols, rows };
+
 class Screen {
   constructor(container, animation) {
-    this.animation = animation;
-    this.rows = Array.from({ length: animation.rows }, () => document.createElement("div"));
+    Object.assign(this, { animation, picture: picture(animation) });
+    this.rows = Array.from({ length: this.picture.rows }, () => document.createElement("div"));
     container.replaceChildren(...this.rows);
     this.clear();
   }
   clear() {
     this.at = -1;
-    this.cells = new Array(this.animation.cols * this.animation.rows).fill(" ");
+    this.cells = new Array(this.animation.cols * (this.picture.top + this.picture.rows)).fill(" ");
     this.styles = new Array(this.cells.length).fill(0);
     this.changed = new Set(this.rows.keys());
   }
   show(frame) {
     if (frame < this.at) this.clear();
     while (this.at < frame) this.apply(this.animation.frames[++this.at]);
-    for (const row of this.changed) this.draw(row);
+    for (const row of this.changed) if (this.rows[row]) this.draw(row);
     this.changed.clear();
   }
   apply(changes) {
@@ -41,13 +45,14 @@ class Screen {
       for (const character of changes[n + 2]) {
         this.cells[cell] = character;
         this.styles[cell] = changes[n + 1];
-        this.changed.add(Math.floor(cell / this.animation.cols));
+        this.changed.add(Math.floor(cell / this.animation.cols) - this.picture.top);
         cell += 1;
       }
     }
   }
   draw(row) {
-    const [from, end] = [row * this.animation.cols, (row + 1) * this.animation.cols];
+    const from = (this.picture.top + row) * this.animation.cols;
+    const end = from + this.picture.cols;
     const runs = [];
     for (let cell = from, first = from; cell < end; cell += 1) {
       if (cell + 1 < end && this.styles[cell + 1] === this.styles[first]) continue;
@@ -66,18 +71,18 @@ class Screen {
 }
 
 /// Scales the screen to the available space.
-const fit = (container, animation) => {
+const fit = (container, { cols, rows }) => {
   const probe = document.createElement("span");
   probe.textContent = "0".repeat(100);
   probe.style.cssText = "position:absolute;visibility:hidden;font-size:100px";
   container.append(probe);
   const cellWidth = probe.getBoundingClientRect().width / 10000;
   probe.remove();
-  const sizeByWidth = container.parentElement.clientWidth / (animation.cols * cellWidth);
-  // The heading above and the controls below stay visible.
-  const reservedHeight = container.offsetTop + container.parentElement.offsetHeight - container.offsetHeight + 16;
-  const sizeByHeight = Math.max(innerHeight - reservedHeight, innerHeight * 0.6) / (animation.rows * LINE);
-  const size = Math.floor(Math.min(sizeByWidth, Math.max(sizeByHeight, 9)) * 20) / 20;
+  const sizeByWidth = container.parentElement.clientWidth / (cols * cellWidth);
+  // The heading above and the controls below stay visible. A phone scrolls instead, so that the letters stay legible.
+  const reservedHeight = container.offsetTop + $("act").offsetHeight + $("player").offsetHeight + 32;
+  const sizeByHeight = Math.max(innerHeight - reservedHeight, innerHeight * 0.6) / (rows * LINE);
+  const size = Math.floor(Math.min(sizeByWidth, phone.matches ? 16 : Math.max(sizeByHeight, 11)) * 20) / 20;
   container.style.fontSize = size + "px";
   // Whole pixels leave no gaps between rows.
   container.style.setProperty("--row", Math.floor(size * LINE) + "px");

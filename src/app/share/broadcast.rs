@@ -56,6 +56,9 @@ struct BroadcastEvent<'a> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "figures")]
     metrics: Vec<String>,
+    /// The indexes of the metrics that report a loss.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    losses: Vec<usize>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     marks: Vec<(&'a str, bool)>,
     /// The step of the question that is open for votes.
@@ -66,7 +69,7 @@ struct BroadcastEvent<'a> {
 impl Broadcast {
     pub(super) fn new() -> Self {
         let views = SHADES.map(|shade| export_view(Medium::Page, SIZE, shade));
-        let encoder = Animation::new(SIZE, SHADES.map(|shade| export_view(Medium::Page, SIZE, shade).theme));
+        let encoder = Animation::new(SHADES.map(|shade| export_view(Medium::Page, SIZE, shade).theme));
         Self { views, encoder, labs: 0, sent: SentState::default() }
     }
 
@@ -87,8 +90,9 @@ impl Broadcast {
             self.sent = SentState { lab: lab.shared.lab.clone(), marks: marks.len(), ..SentState::default() };
             self.encoder.forget_last_frame();
             let title = lab.shared.lesson().map_or("replab", |script| &script.title);
-            event.lab =
-                Some(json!({"number": self.labs, "title": title, "cols": SIZE.0, "rows": SIZE.1, "ms": FRAME_MS}));
+            event.lab = Some(
+                json!({"number": self.labs, "title": title, "cols": SIZE.0, "rows": SIZE.1, "narrow": ui::NARROW_PAGE, "ms": FRAME_MS}),
+            );
         }
         self.sent.at = lab.shared.now;
         let is_secret = |text: &str| may_reveal_password(text, secrets) || ShellCommand::is_shown_in(text);
@@ -106,7 +110,7 @@ impl Broadcast {
         self.views.iter_mut().for_each(|view| view.sync_with_lesson(lab));
         let [dark, light] = &self.views;
         event.frame =
-            self.encoder.add_frame_and_diff(&ui::render_to_buffer(lab, dark), || ui::render_to_buffer(lab, light));
+            self.encoder.add_frame_and_diff(&ui::render_page_frame(lab, dark), || ui::render_page_frame(lab, light));
         let styles = self.encoder.style_table_json();
         if std::mem::replace(&mut self.sent.styles, styles.len()) != styles.len() {
             event.styles = styles;
@@ -120,7 +124,7 @@ impl Broadcast {
             return;
         };
         event.asks = script.filter(|script| script.is_awaiting_answer()).map(|script| script.at);
-        event.metrics = std::mem::take(&mut words.metrics);
+        (event.metrics, event.losses) = (std::mem::take(&mut words.metrics), std::mem::take(&mut words.losses));
         let text = Some(html::text(step, &words).finish());
         if self.sent.text != text {
             self.sent.text.clone_from(&text);

@@ -155,11 +155,14 @@ impl Lab {
     #[must_use]
     pub fn snapshot_at_lesson_step(&self, step: usize) -> Self {
         let mut lab = self.clone();
-        let Shared { now, script: Some(script), ops, .. } = &mut lab.shared else { return lab };
+        let Shared { now, script: Some(script), ops, journal, .. } = &mut lab.shared else { return lab };
         let asks = script.question_at_step(step).is_some();
         // If the text was skipped, the next actions have already started. They could reveal the answer.
         let was_passed = script.at > step;
         (script.at, script.reread, script.interactive, script.hints) = (step, None, true, 0);
+        if let Some(result) = script.results.get(step) {
+            journal.truncate(result.after);
+        }
         script.results.truncate(step);
         script.progress = if asks { StepProgress::Asking(*now) } else { StepProgress::Reading(*now) };
         ops.retain(|_, op| !was_passed || op.since < *now);

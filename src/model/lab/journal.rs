@@ -81,6 +81,11 @@ impl Journal {
         self.entries.push_back(entry);
     }
 
+    /// Removes the entries from this number on.
+    pub(in crate::model) fn truncate(&mut self, entry: usize) {
+        self.entries.truncate(entry.saturating_sub(self.dropped));
+    }
+
     /// Redacts the text of each entry that `is_secret`. The entries keep their numbers.
     pub fn redact(&mut self, is_secret: impl Fn(&str) -> bool) {
         for entry in self.entries.iter_mut().filter(|entry| is_secret(&entry.text)) {

@@ -60,7 +60,7 @@ impl PaneAllocator<'_> {
         body.height - (text + spare / 2).min((body.height * 30 / 100).max(15))
     }
 
-    /// Side by side if both fit; else the cluster is above the panel, if need be in one line.
+    /// Side by side on a wide screen. Else the cluster is above the panel; in few lines it is beside a table, or has only one line.
     pub(super) fn lay_out_cluster_and_panel(&mut self, area: Rect) {
         let nodes = self.model.nodes.len().max(self.model.shared.group_names.len()) as u16;
         let drawing = (nodes * 2 + 2).clamp(7, 9);
@@ -70,13 +70,14 @@ impl PaneAllocator<'_> {
         let Some(panel) = self.panel_to_show(|panel| fits_beside(panel) || fits_below(panel)) else {
             return self.place_panel(Panel::Cluster, area);
         };
-        let (cluster, rest) = if fits_beside(panel) {
+        let is_tall = area.height >= drawing + DIAGRAM.1;
+        let (cluster, rest) = if fits_beside_diagram(area) || (fits_beside(panel) && !is_tall) {
             // The cluster is as wide beside a table as beside a diagram, where that fits.
             let widest = if fits_beside_diagram(area) { area.width - DIAGRAM.0 } else { area.width };
             let share = if area.width < 140 || self.has_groups() { 45 } else { 38 };
             split_columns(area, (area.width * share / 100).min(widest))
         } else if fits_below(panel) {
-            split_rows(area, drawing)
+            split_rows(area, if area.height >= 26 { area.height / 2 } else { drawing })
         } else {
             // The line takes the place of the status's second row, so that the panel has all of the area.
             let taken = u16::from(self.status.height > 1 && self.status.bottom() == area.y);

@@ -19,6 +19,8 @@ pub struct LessonText {
     pub answers: Option<(usize, usize)>,
     /// The metrics that the text refers to.
     pub metrics: Vec<String>,
+    /// The indexes of those that report a loss.
+    pub losses: Vec<usize>,
     /// The SQL that ran for it.
     pub sql: Vec<ExecutedSql>,
 }
@@ -30,7 +32,8 @@ pub fn current_lesson_text(lab: &Lab) -> Option<LessonText> {
     let step = script.displayed_text_step()?;
     let kind = step.kind_name();
     let values = lab.lesson_metric_values();
-    let metrics = step.show.iter().filter(|_| kind != "ask").filter_map(|metric| values.get(&metric.to_string()));
+    let shown = if kind == "ask" { &[][..] } else { &step.show };
+    let metrics = shown.iter().filter_map(|metric| values.get(&metric.to_string()));
     let answered = if let StepKind::Reveal(of) = step.kind { Some(of) } else { None };
     Some(LessonText {
         kind,
@@ -38,6 +41,7 @@ pub fn current_lesson_text(lab: &Lab) -> Option<LessonText> {
         question: text::current_question(&script).cloned(),
         answers: answered.and_then(|of| Some((of, script.question_at_step(of)?.answer))),
         metrics: metrics.cloned().collect(),
+        losses: (0..shown.len()).filter(|at| lab.iter().any(|model| shown[*at].reports_loss(model))).collect(),
         sql: sql_answers::executed_statements(&script, lab.first_group()),
     })
 }

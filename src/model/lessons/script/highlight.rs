@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::model::commands::{Command, closest_spelling};
-use crate::model::lessons::script::{Script, Step, StepProgress};
+use crate::model::lessons::script::{Script, Step, StepKind, StepProgress};
 use crate::model::{NodeName, Stamp};
 
 /// A condition counts as ended only after this time: metrics flicker.
@@ -97,15 +97,19 @@ impl Script {
 
     /// The highlights of the current text.
     pub fn highlights(&self) -> &[HighlightTarget] {
-        // Before the first hint, a mark would give away the cause of an incident.
-        let gives_away = self.has_open_task() && self.hints == 0;
-        let step = self.displayed_text_step().filter(|_| self.reread.is_none() && !gives_away);
+        let step = self.displayed_text_step().filter(|_| self.reread.is_none() && !self.hides_highlights());
         step.map_or(&[], |step| &step.highlights)
+    }
+
+    /// Before a task's first hint, a mark would give away the cause of an incident.
+    fn hides_highlights(&self) -> bool {
+        let is_task = self.current_step().is_some_and(|step| matches!(step.kind, StepKind::Task(_)));
+        (is_task || self.has_open_task()) && self.hints == 0
     }
 
     /// The highlights of each text up to the displayed one that has any, the latest first. Those of a task count from its first hint on.
     pub fn highlights_so_far(&self) -> impl Iterator<Item = &[HighlightTarget]> {
-        let hidden = self.latest_text_index().filter(|_| self.has_open_task() && self.hints == 0);
+        let hidden = self.latest_text_index().filter(|_| self.hides_highlights());
         let texts = (0..self.displayed_text_index().map_or(0, |at| at + 1)).rev().filter(move |at| Some(*at) != hidden);
         texts.filter_map(|at| Some(self.steps.get(at)?.highlights.as_slice())).filter(|all| !all.is_empty())
     }

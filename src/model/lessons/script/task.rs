@@ -21,6 +21,12 @@ impl Script {
         (steps > 0).then(|| self.at - steps)
     }
 
+    /// The hints of the task at this step, and the steps of the lab's solution.
+    pub fn hints_and_solution(&self, task_step: usize) -> (&[String], &[Step]) {
+        let goal = self.goal_step_of_task(task_step);
+        (&self.steps[goal].hints, self.steps.get(task_step + 1..goal).unwrap_or_default())
+    }
+
     /// Whether the next hint is the lab's solution: all others were taken.
     pub fn can_show_solution(&self) -> bool {
         !self.showing_solution
