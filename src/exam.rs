@@ -67,6 +67,9 @@ pub struct ExamReport {
     pub seed: u64,
     /// The program's recovery time limit, in milliseconds.
     pub recover_ms: u64,
+    /// Whether an inconclusive trial fails the exam.
+    #[serde(default)]
+    pub strict: bool,
     /// The trials that were run, in their order.
     pub trials: Vec<TrialReport>,
     /// Why the exam could not start or continue.
@@ -109,6 +112,16 @@ impl ExamReport {
     /// How many trials have this grade.
     pub fn count_trials_with_grade(&self, grade: Grade) -> usize {
         self.trials.iter().filter(|trial| trial.grade == grade).count()
+    }
+
+    /// Whether a trial with this grade fails the exam.
+    pub fn is_failure(&self, grade: Grade) -> bool {
+        grade == Grade::Failed || (self.strict && grade == Grade::Inconclusive)
+    }
+
+    /// Whether any trial fails the exam.
+    pub fn has_failure(&self) -> bool {
+        self.trials.iter().any(|trial| self.is_failure(trial.grade))
     }
 }
 

@@ -30,6 +30,9 @@ pub struct ExamArgs {
     /// A function that writes: a query which calls it counts as a write. Repeatable.
     #[arg(long = "writes", value_name = "FUNCTION")]
     pub functions: Vec<String>,
+    /// Exit with code 1 if a trial is inconclusive, too.
+    #[arg(long)]
+    pub strict: bool,
     #[command(flatten)]
     pub limits: ExamLimits,
     /// Show the lab's screen during the exam; without a terminal, its journal.

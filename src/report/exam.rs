@@ -20,10 +20,14 @@ pub fn trial_row_cells(report: &TrialReport) -> [String; 5] {
     [report.trial.to_string(), report.grade.word().to_owned(), outage, recovered, errors.join(", ")]
 }
 
-/// How many trials were passed, failed and skipped.
+/// How many trials were passed, failed, skipped and, if any, inconclusive.
 pub fn summary(report: &ExamReport) -> String {
-    let counts = [Grade::Passed, Grade::Failed, Grade::Skipped]
-        .map(|grade| format!("{} {}", report.count_trials_with_grade(grade), grade.word()));
+    let counts: Vec<String> = [Grade::Passed, Grade::Failed, Grade::Skipped, Grade::Inconclusive]
+        .into_iter()
+        .map(|grade| (report.count_trials_with_grade(grade), grade))
+        .filter(|(count, grade)| *count > 0 || *grade != Grade::Inconclusive)
+        .map(|(count, grade)| format!("{count} {}", grade.word()))
+        .collect();
     format!("{} (seed {}, PostgreSQL {})", counts.join(", "), report.seed, report.postgres)
 }
 
@@ -48,10 +52,14 @@ fn build_document(report: &ExamReport) -> ReportDocument {
         ReportRow::new(trial.grade.tone(), trial_row_cells(trial).into_iter().chain(words))
     };
     let head = [&HEAD[..], &["what happens", "why"]].concat();
-    let is_good = report.error.is_none() && report.count_trials_with_grade(Grade::Failed) == 0;
+    let tone = match report.count_trials_with_grade(Grade::Inconclusive) {
+        _ if report.error.is_some() || report.has_failure() => Tone::Bad,
+        0 => Tone::Good,
+        _ => Tone::Warn,
+    };
     ReportDocument {
         title: format!("Exam of {}", report.program),
-        verdict: (if is_good { Tone::Good } else { Tone::Bad }, summary(report)),
+        verdict: (tone, summary(report)),
         findings: report.error.iter().cloned().collect(),
         sections: vec![section("Trials", &head, report.trials.iter().map(row))],
     }
@@ -63,6 +71,10 @@ fn junit_page(report: &ExamReport) -> String {
         let (status, waited) = match trial.grade {
             Grade::Passed => (TestStatus::Passed, 0),
             Grade::Failed => (TestStatus::Failed { message: why, details: trial.advice.clone() }, report.recover_ms),
+            Grade::Inconclusive if report.strict => {
+                (TestStatus::Failed { message: format!("inconclusive: {why}"), details: trial.advice.clone() }, 0)
+            }
+            Grade::Inconclusive => (TestStatus::Skipped(format!("inconclusive: {why}")), 0),
             Grade::Running | Grade::Skipped => (TestStatus::Skipped(why), 0),
         };
         JunitCase::new(trial.trial.to_string(), metrics.outage_ms + metrics.recovered_ms.unwrap_or(waited), status)

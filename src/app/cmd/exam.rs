@@ -75,6 +75,7 @@ pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
     let program = args.argv[0].clone();
     let (report, result) =
         watch::channel(ExamReport { replab_exam: 1, program, seed: args.seed, recover_ms, ..ExamReport::default() });
+    report.send_modify(|report| report.strict = args.strict);
     let (headless, print_results) = (!(args.watch && is_interactive_terminal()), !common.json && !common.quiet);
     let cuts = plan.iter().any(|(trial, _)| *trial == Trial::Cut);
     let options = ExamOptions { args: args.clone(), plan, schema };
@@ -98,7 +99,7 @@ pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
     print_final_report(common, &report, headless)?;
     Ok(match code {
         exit::OK if report.error.is_some() => exit::USAGE,
-        exit::OK if report.count_trials_with_grade(Grade::Failed) > 0 => exit::FAILED,
+        exit::OK if report.has_failure() => exit::FAILED,
         code => code,
     })
 }
@@ -118,7 +119,7 @@ fn print_final_report(common: &GlobalOptions, report: &ExamReport, trials_alread
         print(&render_exam_report(report, ReportFormat::Json))?;
     } else {
         let is_due =
-            |trial: &&TrialReport| if common.quiet { trial.grade == Grade::Failed } else { !trials_already_printed };
+            |trial: &&TrialReport| if common.quiet { report.is_failure(trial.grade) } else { !trials_already_printed };
         report.trials.iter().filter(is_due).enumerate().try_for_each(|(number, trial)| print_trial(number, trial))?;
         if !common.quiet && !report.trials.is_empty() {
             print(&format!("\n{}\n", summary(report)))?;
@@ -130,7 +131,7 @@ fn print_final_report(common: &GlobalOptions, report: &ExamReport, trials_alread
 /// Prints the table header before the first trial.
 fn print_trial(number: usize, trial: &TrialReport) -> io::Result<()> {
     let row = |[name, grade, outage, after, errors]: [String; 5]| {
-        format!("{name:11} {grade:7} {outage:>7} {after:>18}  {errors}").trim_end().to_owned() + "\n"
+        format!("{name:11} {grade:12} {outage:>7} {after:>18}  {errors}").trim_end().to_owned() + "\n"
     };
     let head = if number == 0 { row(HEAD.map(str::to_owned)) } else { String::new() };
     let sentences = trial.why.lines().chain(trial.advice.lines());

@@ -68,6 +68,8 @@ worded! {
         Failed = "failed",
         /// It can't run with this application or on this cluster.
         Skipped = "skipped",
+        /// It ran and found no failure, but something that a pass requires could not be observed.
+        Inconclusive = "inconclusive",
     }
 }
 
@@ -78,7 +80,7 @@ impl Grade {
             Self::Running => Tone::Plain,
             Self::Passed => Tone::Good,
             Self::Failed => Tone::Bad,
-            Self::Skipped => Tone::Warn,
+            Self::Skipped | Self::Inconclusive => Tone::Warn,
         }
     }
 }

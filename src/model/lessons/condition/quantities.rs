@@ -227,7 +227,7 @@ quantities! {
     "sql_value" Lab Text "the query returns: #" "the first column of the first row that the last `sql` gave" => |m| text_or_unknown(last_sql(m).and_then(first_value));
     "sql_rows" Lab Count "rows that the query returns: #" "how many rows the last `sql` gave" => |m| count_or_unknown(last_sql(m).map(row_count));
     "sqlstate" Lab Text "SQLSTATE: #" "the error code of the last `sql`, or ok" => |m| text_or_unknown(last_sql(m).map(sqlstate));
-    "exam" Lab Text "exam: #" "none, or the last trial of `exam` with running, passed, failed or skipped: `exam = cut passed`" => |m| m.shared.exam.as_ref().map_or(text_or_unknown("none"), |(trial, grade, _)| QuantityValue::Text(format!("{trial} {}", grade.word())));
+    "exam" Lab Text "exam: #" "none, or the last trial of `exam` with running, passed, failed, inconclusive or skipped: `exam = cut passed`" => |m| m.shared.exam.as_ref().map_or(text_or_unknown("none"), |(trial, grade, _)| QuantityValue::Text(format!("{trial} {}", grade.word())));
     "exam_reason" Lab Text "the exam says: #" "why that trial ended so" => |m| text_or_unknown(m.shared.exam.as_ref().map(|(.., why)| why.as_str()));
     "faults" Lab Count "faults: #" "active link and node faults" => |m| count_or_unknown(m.faults().len() as u64);
     "client_bytes" Node Bytes "between the clients and @: #" "what went to the node and back over the clients' link, while a relay carries it" => |m, n| count_or_unknown(client_traffic_to(m, n).map(|t| t.up.bytes + t.down.bytes));
