@@ -29,6 +29,7 @@ mod rule;
 mod shared_rows;
 mod shell;
 mod subscriptions;
+mod watch;
 mod workload;
 
 use context::NodeHandle;
@@ -45,6 +46,7 @@ use member::rejoin::{self, Rejoin};
 use operation::Operation;
 pub use shell::{open_shell, shell_banner};
 use subscriptions::ddl::Ddl;
+pub use watch::spawn_watch;
 
 /// The result of one step of an action.
 pub type Result<T, E = Failure> = std::result::Result<T, E>;
@@ -73,6 +75,7 @@ async fn execute(op: &Operation<impl Runtime>, action: &Action) -> ActionResult 
         Action::Files(node) => node::read_config_file_settings(op, node).await,
         Action::Replay { node, pause } => node::set_wal_replay_paused(op, node, *pause).await,
 
+        Action::Watch(query) => watch::read_all_nodes(op, query).await,
         Action::Shell { node, script } => shell::run_script(op, node, script).await,
 
         Action::Promote(node) => handover::promotion::promote_manually(op, node).await,

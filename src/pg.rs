@@ -13,6 +13,7 @@ pub mod probe;
 pub mod quote;
 pub mod secret;
 pub mod sql;
+pub mod watch;
 pub mod wire;
 
 pub use classify::{Classifier, WriteOutcome};

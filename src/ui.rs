@@ -49,6 +49,7 @@ mod svg;
 pub mod theme;
 mod topology;
 pub mod view;
+mod watch;
 mod widgets;
 pub mod windows;
 mod writes;
@@ -160,6 +161,7 @@ fn draw_panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) {
     };
     match panel {
         Panel::Cluster => topology::render(buf, area, lab, view),
+        Panel::Rows => watch::render(buf, area, lab, view),
         Panel::Replication => replication::render(buf, pane, model, view),
         Panel::Commits => commits::render(buf, area, model, view),
         Panel::Words => rule_text::render(buf, area, model, view),

@@ -82,6 +82,8 @@ pub struct LabSession<R: Runtime> {
     routings: mpsc::UnboundedSender<Routing>,
     /// Stops the heartbeat on the primary of each group.
     heartbeats: BTreeMap<usize, DropGuard>,
+    /// Stops the readings of the watched query.
+    watch: Option<DropGuard>,
     /// Stops the probes of the failure detectors.
     detector: Option<DropGuard>,
     /// How often the nodes are probed for each group, in milliseconds.
@@ -127,6 +129,7 @@ impl<R: Runtime> LabSession<R> {
             workload_tx,
             routings,
             heartbeats: BTreeMap::new(),
+            watch: None,
             detector: None,
             probes: BTreeMap::new(),
             recorder,
@@ -261,6 +264,7 @@ impl<R: Runtime> LabSession<R> {
             Effect::Exam(trial, conninfo) => {
                 drop(tokio::spawn(shop::run_trial_and_report_grade(self.lab_handle(), trial, conninfo)));
             }
+            Effect::Watch(query) => self.watch = query.map(|query| drive::spawn_watch(&self.context, query)),
             Effect::Query(run, query) => {
                 drop(tokio::spawn(drive::answer_goal_query(Arc::clone(&self.context), run, query)));
             }

@@ -35,6 +35,7 @@ mod shell;
 pub mod steps;
 mod subscriptions;
 mod syntax;
+mod watch;
 mod workload;
 
 pub use compare::CompareCommand;
@@ -52,6 +53,7 @@ pub use shared_rows::SharedRowsCommand;
 pub use shell::ShellCommand;
 pub use subscriptions::SubscriptionCommand;
 pub use syntax::CommandSpec;
+pub use watch::{WATCH_EXAMPLE, WatchCommand};
 pub use workload::{Rate, WorkloadCommand};
 
 macro_rules! families {
@@ -93,6 +95,7 @@ families! {
     Handover HandoverCommand handover "Changes the primary.";
     Member MemberCommand member "Changes cluster membership.";
     Link LinkCommand link "Injects or heals link faults.";
+    Watch WatchCommand watch "Shows a query's rows on every server.";
     SharedRows SharedRowsCommand shared_rows "Acts on the rows that groups share.";
     Subscriptions SubscriptionCommand subscriptions "Manages subscriptions between groups.";
     Region RegionCommand region "Acts on regions.";

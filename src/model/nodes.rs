@@ -15,3 +15,4 @@ pub mod sql_sessions;
 pub mod standby_settings;
 pub(super) mod subscribers;
 pub mod topology;
+pub mod watch;

@@ -233,7 +233,7 @@ fn add_message(frame: Frame<'_>, limits: QueryLimits, answer: &mut QueryResponse
 }
 
 /// The names in a `RowDescription`: a count, then for each a name ending in 0 and 18 bytes.
-fn parse_column_names(body: &[u8]) -> Vec<String> {
+pub(super) fn parse_column_names(body: &[u8]) -> Vec<String> {
     let mut rest = body.get(2..).unwrap_or_default();
     let mut names = Vec::new();
     while let Some(end) = rest.iter().position(|byte| *byte == 0) {

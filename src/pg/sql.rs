@@ -83,6 +83,10 @@ ALTER TABLE replab.orders OWNER TO replab_lesson;
 CREATE PUBLICATION replab FOR TABLE replab.writes, replab.heartbeat, replab.items, replab.changes, replab.passed, replab.orders;
 ";
 
+/// The transaction around each reading of a watched query.
+pub(super) const BEGIN_READ_ONLY: &str = "BEGIN READ ONLY";
+pub(super) const ROLLBACK: &str = "ROLLBACK";
+
 /// Statements in a transaction that can't write, and that ends with the connection.
 pub fn read_only(statements: &str) -> String {
     format!("SET default_transaction_read_only = on; BEGIN READ ONLY; {statements}")

@@ -124,6 +124,9 @@ pub const TABLE: &[KeyBinding] = &[
         .new_binding(&[C('G')], "copies", Open(SharedRowsWindow::open))
         .offers(&["diff", "conflict", "resolve", "conflict-policy"])
         .help("the rows that groups share: compare them, create a conflict, resolve it"),
+    Writes
+        .new_binding(&[C('D')], "watch", Open(|m, _| Ok(Box::new(CommandWindow::for_watch(m)))))
+        .help("watch a query: its rows on every server side by side, with differences marked; or stop watching"),
     Lesson
         .new_binding(&[C(' '), C('.')], "next", Send(next_step))
         .hint(1)

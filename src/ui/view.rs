@@ -33,6 +33,8 @@ pub enum Panel {
     Writes,
     /// How stale reads are.
     Reads,
+    /// The watched query's rows on each server.
+    Rows,
     /// The results of the last `compare`.
     Compared,
     /// The chart of commit latency.
@@ -49,13 +51,14 @@ pub enum Panel {
 }
 
 impl Panel {
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Cluster,
         Self::Replication,
         Self::Commits,
         Self::Words,
         Self::Writes,
         Self::Reads,
+        Self::Rows,
         Self::Compared,
         Self::Latency,
         Self::Throughput,
@@ -76,6 +79,7 @@ impl Panel {
         match self {
             Self::Lesson => model.shared.script.is_some(),
             Self::Reads => model.readers.plan.is_some(),
+            Self::Rows => model.shared.watch.is_some(),
             Self::Compared => !model.shared.comparisons.is_empty(),
             _ => true,
         }
@@ -98,6 +102,7 @@ impl Panel {
             ScreenPart::Rule => Self::Words,
             ScreenPart::Writes => Self::Writes,
             ScreenPart::Reads => Self::Reads,
+            ScreenPart::Rows => Self::Rows,
             ScreenPart::Compared => Self::Compared,
             ScreenPart::Latency => Self::Latency,
             ScreenPart::Rate => Self::Throughput,
@@ -126,6 +131,7 @@ impl Panel {
             Self::Words => "In words",
             Self::Writes => "Writes",
             Self::Reads => "Reads",
+            Self::Rows => "Rows",
             Self::Compared => "Compared",
             Self::Latency => "Commit latency",
             Self::Throughput => "Throughput",

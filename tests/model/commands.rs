@@ -67,6 +67,8 @@ const EXAMPLES: &[&str] = &[
     "heal s1",
     "heal p s1",
     "heal p -> s1",
+    "watch off",
+    "watch SELECT id, item FROM replab.orders",
     "conflict update-update a b",
     "diff a b",
     "diff a b public.orders",

@@ -100,6 +100,8 @@ pub enum Action {
     Links(Links),
     /// Sets the delays between the regions.
     SetRegions(Regions),
+    /// Reads this query from every node once.
+    Watch(String),
     /// Two nodes write the same row, each before it has the other's write.
     Conflict(ConflictKind, ReplicationPair),
     Diff(ReplicationPair, Option<String>),

@@ -4,7 +4,7 @@
 
 use crate::model::commands::{
     Command, CompareCommand, ExamCommand, HandoverCommand, LabCommand, LinkCommand, MemberCommand, NodeCommand,
-    PowerAction, RejoinMethod, RuleCommand, SharedRowsCommand, SubscriptionCommand, WorkloadCommand,
+    PowerAction, RejoinMethod, RuleCommand, SharedRowsCommand, SubscriptionCommand, WatchCommand, WorkloadCommand,
 };
 use crate::model::network::links::{LinkFaultKind, LinkSelector};
 use crate::model::work::comparison::ComparisonSubject;
@@ -25,6 +25,10 @@ impl Command {
             Self::Handover(command) => Some(handover(command, primary)),
             Self::Member(command) => member(command, model, primary),
             Self::Link(command) => link(command, model),
+            Self::Watch(WatchCommand::Query(_)) => {
+                Some("in psql on each server: the query, then `\\watch 1`".to_owned())
+            }
+            Self::Watch(WatchCommand::Off) => Some("in psql: Ctrl-C ends `\\watch`".to_owned()),
             Self::SharedRows(command) => shared_rows(command),
             Self::Subscriptions(command) => subscriptions(command),
             Self::Compare(CompareCommand(subject)) => Some(comparison(*subject).to_owned()),

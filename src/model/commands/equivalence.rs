@@ -3,7 +3,7 @@
 use crate::model::commands::checks::is_streaming;
 use crate::model::commands::{
     Command, HandoverCommand, LabCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction, RuleCommand,
-    SubscriptionCommand, WorkloadCommand,
+    SubscriptionCommand, WatchCommand, WorkloadCommand,
 };
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::{Lab, Model, Node, NodeName, Stamp};
@@ -40,6 +40,9 @@ impl Command {
                 Self::Member(MemberCommand::Rejoin { node, method }),
                 Self::Member(MemberCommand::Rejoin { node: other, method: other_method }),
             ) => node == other && (method.is_none() || method == other_method),
+            (Self::Watch(WatchCommand::Query(a)), Self::Watch(WatchCommand::Query(b))) => {
+                normalize_sql(a) == normalize_sql(b)
+            }
             (Self::SharedRows(a), Self::SharedRows(b)) => a.is_equivalent(b),
             _ => wanted == given,
         }
@@ -134,6 +137,10 @@ impl Command {
             Self::Workload(WorkloadCommand::Resume) => Some(WorkloadCommand::Pause.into()),
             Self::Workload(WorkloadCommand::Commit(_)) if model.group_name.is_none() => {
                 Some(WorkloadCommand::Commit(model.writer.plan.level).into())
+            }
+            Self::Watch(_) => {
+                let before = model.shared.watch.as_ref().map(|watch| WatchCommand::Query(watch.query.clone()));
+                Some(before.unwrap_or(WatchCommand::Off).into())
             }
             Self::Lab(LabCommand::Heartbeat(on)) => Some(LabCommand::Heartbeat(!on).into()),
             Self::Member(MemberCommand::Add { name, .. }) => Some(MemberCommand::Remove(name.clone()).into()),

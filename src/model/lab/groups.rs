@@ -173,6 +173,7 @@ impl Lab {
     #[must_use]
     pub fn redacted(&self, is_secret: impl Fn(&str) -> bool) -> Self {
         let mut lab = self.clone();
+        lab.shared.watch.take_if(|watch| watch.texts().any(|text| is_secret(text)));
         let Shared { journal, ops, sql_results: answers, sql, script, .. } = &mut lab.shared;
         let shows = |result: &SqlResult| {
             let error = result.error.iter().map(|(_, text)| text);

@@ -69,7 +69,9 @@ impl ModelMut<'_> {
         for node in &mut self.nodes {
             node.state = NodeState::Running;
         }
-        start_writer_and_heartbeat(self, happened)
+        let mut effects = start_writer_and_heartbeat(self, happened);
+        effects.extend(self.shared.watch.take().map(|_| Effect::Watch(None)));
+        effects
     }
 }
 

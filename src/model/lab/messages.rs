@@ -14,6 +14,7 @@ use crate::model::lessons::script::{GoalQuery, QueryRun, Script};
 use crate::model::nodes::sample::{NodeObservation, Observation, OtherSlots};
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::topology::{GroupName, Topology};
+use crate::model::nodes::watch::{Watch, WatchAnswer};
 use crate::model::primaries::row_changes::{ContentionResult, WriteMix};
 use crate::model::primaries::shared_rows::{ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult};
 use crate::model::primaries::subscriptions::ResolvedSubscription;
@@ -171,6 +172,8 @@ pub enum OpOutput {
     Sql(SqlResult),
     /// The lines of a server's files that differ from the defaults.
     Files(SqlResult),
+    /// The first answer of each node to a watched query.
+    Watched(Vec<(NodeName, WatchAnswer)>),
     /// A script succeeded: the end of its output, as one line.
     Printed(String),
     /// Subscriptions connect to another server now.
@@ -325,6 +328,8 @@ pub enum Msg {
     SessionEnded(NodeName, String),
     /// A node is a standby again, and this became of its slots that the lab did not create.
     OtherSlots(NodeName, OtherSlots),
+    /// These answers to the query that this operation began to watch have changed.
+    Watched(OpId, Vec<(NodeName, WatchAnswer)>),
     /// The grade of an exam trial, and why.
     Graded(Trial, Grade, String),
     /// The answer to a goal's query: its one value, or why it has none.
@@ -386,6 +391,8 @@ pub enum Effect {
     Probe(Option<u64>),
     /// Answer a command from outside: the operations to wait for, or why it is refused.
     Answer(u64, Result<Vec<OpId>, String>),
+    /// Keep reading this query from every node, and send `Msg::Watched` when an answer changes; None stops that.
+    Watch(Option<Watch>),
     /// Run a goal's query; `Msg::Queried` answers it.
     Query(QueryRun, GoalQuery),
     /// Close the lesson's sessions, even if a statement runs in them.

@@ -24,6 +24,7 @@ pub fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
         | Msg::Tick
         | Msg::Stalled(_) => (0..lab.group_count()).collect(),
         Msg::Open(_)
+        | Msg::Watched(..)
         | Msg::Command(..)
         | Msg::Play(_)
         | Msg::Queried(..)

@@ -13,6 +13,7 @@ use crate::model::network::regions::Regions;
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::sql_sessions::SqlSessionStatus;
 use crate::model::nodes::topology::{GroupName, Subscription, Topology};
+use crate::model::nodes::watch::Watch;
 use crate::model::primaries::shared_rows::{ConflictPolicy, DiffResult};
 use crate::model::primaries::subscriptions::SubscriptionStatus;
 use crate::model::work::comparison::ComparisonTable;
@@ -97,6 +98,9 @@ pub struct Shared {
     /// The results of the last operations that ran SQL.
     #[serde(rename = "answers")]
     pub sql_results: BTreeMap<OpId, SqlResult>,
+    /// The query of `watch`, and its results.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub watch: Option<Watch>,
     /// The persistent sessions, by name.
     pub sessions: BTreeMap<NodeName, SqlSessionStatus>,
     /// How the last operations ended, for a lesson that waits for them: None means success.

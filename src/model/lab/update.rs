@@ -6,8 +6,8 @@ use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::{Effect, Milestone, Msg, OpOutcome, OpOutput};
 use crate::model::lab::{fault_log, initial_state, observations, routing, wording};
 use crate::model::lessons::playing;
-use crate::model::nodes::disk;
 use crate::model::nodes::sample::Observation;
+use crate::model::nodes::{disk, watch};
 use crate::model::primaries::subscription_status;
 use crate::model::work::{client_limit, comparison, read_routing, write_results};
 use crate::model::{Lab, ModelMut, Stamp};
@@ -19,6 +19,7 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
     let mut effects = match msg {
         Msg::Open(opening) => initial_state::start_bring_up(lab, *opening),
         Msg::Command(command, origin) => on_command(lab, command, origin),
+        Msg::Watched(id, answers) => watch::on_answers(lab, id, answers),
         Msg::Play(key) => playing::handle_playback_key(lab, key),
         Msg::Queried(run, answer) => playing::on_goal_answer(lab, run, answer),
         Msg::ShellOpened => playing::on_shell_opened(lab),
@@ -148,9 +149,13 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         }
         Msg::Tick => observations::run_periodic_checks(model),
         Msg::Stalled(ms) => observations::on_replab_stalled(model, ms),
-        Msg::Open(_) | Msg::Command(..) | Msg::Play(_) | Msg::Queried(..) | Msg::ShellOpened | Msg::Of(..) => {
-            Vec::new()
-        }
+        Msg::Open(_)
+        | Msg::Watched(..)
+        | Msg::Command(..)
+        | Msg::Play(_)
+        | Msg::Queried(..)
+        | Msg::ShellOpened
+        | Msg::Of(..) => Vec::new(),
     }
 }
 

@@ -7,7 +7,7 @@ use ratatui::text::Span;
 use crate::keys::{Intent, Key, parse_eject_directory, parse_share_argument};
 use crate::model::Model;
 use crate::model::commands::admit::check_admission;
-use crate::model::commands::{Command, ParseCommandError};
+use crate::model::commands::{Command, ParseCommandError, WATCH_EXAMPLE};
 use crate::ui::prose;
 use crate::ui::theme::Theme;
 use crate::ui::view::{View, Window, WindowOutcome};
@@ -30,6 +30,11 @@ pub struct CommandWindow {
 impl CommandWindow {
     pub fn with_text(text: impl Into<String>) -> Self {
         Self { input: InputLine::with_text(text), ..Self::default() }
+    }
+
+    /// Offers a query to watch, or the end of the current watch.
+    pub fn for_watch(model: Model) -> Self {
+        Self::with_text(format!("watch {}", if model.shared.watch.is_some() { "off" } else { WATCH_EXAMPLE }))
     }
 
     /// Shows the line that was entered so many lines ago; for 0, what was being typed.

@@ -226,6 +226,7 @@ quantities! {
     "rejoin_method" Node Text "@ rejoined: #" "straight, rewound or rebuilt: how it last rejoined" => |m, n| text_or_unknown(last_rejoin_of(m, n).map(|r| r.method.word()));
     "sql_value" Lab Text "the query returns: #" "the first column of the first row that the last `sql` gave" => |m| text_or_unknown(last_sql(m).and_then(first_value));
     "sql_rows" Lab Count "rows that the query returns: #" "how many rows the last `sql` gave" => |m| count_or_unknown(last_sql(m).map(row_count));
+    "watched" Node Text "rows on @: #" "the live result of the query of `watch` there, such as `1, tea; 2, milk` or `no rows`" => |m, n| text_or_unknown(m.shared.watch.as_ref().and_then(|watch| watch.live_text(n)).as_deref());
     "sqlstate" Lab Text "SQLSTATE: #" "the error code of the last `sql`, or ok" => |m| text_or_unknown(last_sql(m).map(sqlstate));
     "exam" Lab Text "exam: #" "none, or the last trial of `exam` with running, passed, failed, inconclusive or skipped: `exam = cut passed`" => |m| m.shared.exam.as_ref().map_or(text_or_unknown("none"), |(trial, grade, _)| QuantityValue::Text(format!("{trial} {}", grade.word())));
     "exam_reason" Lab Text "the exam says: #" "why that trial ended so" => |m| text_or_unknown(m.shared.exam.as_ref().map(|(.., why)| why.as_str()));

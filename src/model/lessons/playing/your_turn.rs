@@ -5,7 +5,7 @@ use crate::model::commands::Command;
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::Effect;
 use crate::model::lessons::playing::LessonRunner;
-use crate::model::lessons::script::StepProgress;
+use crate::model::lessons::script::{Step, StepProgress};
 use crate::model::{Group, Lab, OpId};
 
 /// Handles a user's command, which started these operations. If the lesson asked for it, it counts as the lesson's action. Otherwise
@@ -23,13 +23,17 @@ pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Opt
     let is_wanted = |wanted: &Command| {
         wanted.is_equivalent(command, names) && (script.by_effect || words(wanted) == words(command))
     };
+    let is_watch = |command: &Command| matches!(command, Command::Watch(_));
+    // The lesson's texts and conditions are about its own query.
+    let replaces_watch =
+        is_watch(command) && script.steps.iter().take(script.at).flat_map(Step::commands).any(is_watch);
     if script.expected_command().is_some_and(is_wanted) {
         playing.mark_action_start();
         playing.script_mut().goal.is_learners_attempt = true;
         playing.script_mut().record_sql(command, ops);
         playing.script_mut().progress =
             StepProgress::Running { index: 0, ops: Some(ops.to_vec()), since: playing.now() };
-    } else if !command.facts().read_only {
+    } else if replaces_watch || !command.facts().read_only {
         playing.script_mut().learner_acted = true;
         // What the others do is unknown: they may only look.
         if !command.is_by_hand() {

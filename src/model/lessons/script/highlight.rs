@@ -21,6 +21,7 @@ pub enum ScreenPart {
     Rule,
     Writes,
     Reads,
+    Rows,
     Compared,
     Latency,
     Rate,
@@ -29,13 +30,14 @@ pub enum ScreenPart {
 }
 
 /// The keyword of each part in lesson files.
-pub const SCREEN_PARTS: [(&str, ScreenPart); 11] = [
+pub const SCREEN_PARTS: [(&str, ScreenPart); 12] = [
     ("cluster", ScreenPart::Cluster),
     ("replication", ScreenPart::Replication),
     ("waiting", ScreenPart::Waiting),
     ("rule", ScreenPart::Rule),
     ("writes", ScreenPart::Writes),
     ("reads", ScreenPart::Reads),
+    ("rows", ScreenPart::Rows),
     ("compared", ScreenPart::Compared),
     ("latency", ScreenPart::Latency),
     ("rate", ScreenPart::Rate),

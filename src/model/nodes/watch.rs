@@ -1,0 +1,116 @@
+//! The watched query, and its result on each server. `drive` reports a result only when it has changed, so the last one holds until a
+//! failure is reported.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::basics::text::joined;
+use crate::model::lab::messages::Effect;
+use crate::model::{Lab, Node, NodeName, OpId, Stamp};
+
+pub mod comparison;
+
+/// How many results of each server are kept: the current one, and those before it.
+const KEPT_RESULTS: usize = 4;
+
+/// Values as text that is safe for a terminal; None is NULL.
+pub type Row = Vec<Option<String>>;
+
+/// The result of the query on one server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RowSet {
+    pub columns: Vec<String>,
+    pub rows: Vec<Row>,
+    /// Whether the query has more rows, which were not read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_truncated: bool,
+}
+
+/// What a server answered to the watched query.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WatchAnswer {
+    Rows(RowSet),
+    Failed {
+        /// The query's error with its SQLSTATE; None if the server didn't answer.
+        error: Option<String>,
+        /// Milliseconds since the last successful reading began; 0 if there was none.
+        read_ms_ago: u64,
+    },
+}
+
+/// What is known of the query on one server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerRows {
+    /// Its last distinct results, the newest first.
+    pub results: Vec<RowSet>,
+    /// While readings fail: when the newest result was last read.
+    pub last_read: Option<Stamp>,
+    /// The query's error, while the server refuses it.
+    pub error: Option<String>,
+}
+
+impl ServerRows {
+    /// When the newest result was last read, unless it is live. A sample may find the server gone before the query times out.
+    pub fn outdated_since(&self, node: &Node) -> Option<Stamp> {
+        self.last_read.or(node.seen.filter(|_| !node.is_responding()))
+    }
+}
+
+/// A query that runs again and again on every server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Watch {
+    /// The operation that started it.
+    pub id: OpId,
+    pub query: String,
+    pub servers: BTreeMap<NodeName, ServerRows>,
+}
+
+impl Watch {
+    /// Stores answers that arrived at `now`.
+    pub fn record(&mut self, now: Stamp, answers: Vec<(NodeName, WatchAnswer)>) {
+        for (node, answer) in answers {
+            let server = self.servers.entry(node).or_default();
+            match answer {
+                WatchAnswer::Rows(rows) => {
+                    (server.last_read, server.error) = (None, None);
+                    if server.results.first() != Some(&rows) {
+                        server.results.insert(0, rows);
+                        server.results.truncate(KEPT_RESULTS);
+                    }
+                }
+                WatchAnswer::Failed { error, read_ms_ago } => {
+                    server.last_read.get_or_insert(Stamp(now.0.saturating_sub(read_ms_ago.saturating_mul(1_000))));
+                    server.error = error;
+                }
+            }
+        }
+    }
+
+    /// A node's live result in one line, such as `1, tea; 2, milk` or `no rows`; None if it can't be read now.
+    pub fn live_text(&self, node: &Node) -> Option<String> {
+        let server = self.servers.get(&node.name).filter(|server| server.outdated_since(node).is_none())?;
+        let rows = &server.results.first()?.rows;
+        Some(if rows.is_empty() { "no rows".to_owned() } else { joined(rows.iter().map(|row| row_text(row)), "; ") })
+    }
+
+    /// The query, and every value and error that is kept.
+    pub fn texts(&self) -> impl Iterator<Item = &String> {
+        let results = self.servers.values().flat_map(|server| &server.results);
+        let values = results.flat_map(|result| result.rows.iter().flatten().flatten());
+        values.chain(self.servers.values().filter_map(|server| server.error.as_ref())).chain([&self.query])
+    }
+}
+
+/// Values with commas between them.
+pub fn row_text(values: &[Option<String>]) -> String {
+    joined(values.iter().map(|value| value.as_deref().unwrap_or("NULL")), ", ")
+}
+
+/// Stores changed answers, unless their query is no longer watched.
+pub(in crate::model) fn on_answers(lab: &mut Lab, id: OpId, answers: Vec<(NodeName, WatchAnswer)>) -> Vec<Effect> {
+    if let Some(watch) = lab.shared.watch.as_mut().filter(|watch| watch.id == id) {
+        watch.record(lab.shared.now, answers);
+    }
+    Vec::new()
+}

@@ -1,0 +1,92 @@
+//! A session that runs a watched query: one statement in a read-only transaction that is rolled back, with a timeout and a row limit.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use postgres_protocol::IsNull;
+use postgres_protocol::message::frontend;
+
+use super::classify::parse_error_fields;
+use super::console::parse_column_names;
+use super::control::ServerError;
+use super::secret::Secret;
+use super::sql;
+use super::wire::{Login, Wire, WireError, row_values};
+use crate::model::escape_control_chars;
+use crate::model::nodes::watch::{Row, RowSet};
+
+/// `statement_timeout` of the session.
+pub const WATCH_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most rows that are read from a server.
+pub const WATCH_ROW_LIMIT: usize = 50;
+/// The most bytes of text that are kept of a result.
+const MAX_RESULT_BYTES: usize = 32 * 1024;
+const MAX_VALUE_CHARS: usize = 200;
+
+/// A connection as the lessons' role. It holds no snapshot and no lock between two readings.
+#[derive(Debug)]
+pub struct WatchSession(Wire);
+
+impl WatchSession {
+    /// Logs in to the lab's database with the password of the lessons' role.
+    pub async fn open(address: SocketAddr, password: &Secret) -> Result<Self, WireError> {
+        let timeout = WATCH_TIMEOUT.as_millis().to_string();
+        let settings = &[("statement_timeout", timeout.as_str()), ("datestyle", "iso")];
+        let (user, database) = (sql::LESSON_ROLE, sql::DATABASE);
+        let login = Login { address, user, password, database, application: "replab watch", settings };
+        Wire::connect(&login).await.map(Self)
+    }
+
+    /// Runs the query once. After the inner error, the server's refusal, the session can be used again; after the outer one it can't.
+    pub async fn read(&mut self, query: &str) -> Result<Result<RowSet, ServerError>, WireError> {
+        self.0.send(&request(query)?).await?;
+        let (mut result, mut error, mut bytes) = (RowSet::default(), None, 0);
+        // BEGIN, the query and ROLLBACK each end with ReadyForQuery.
+        let mut unanswered = 3;
+        while unanswered > 0 {
+            let frame = self.0.next_frame().await?;
+            match frame.tag {
+                b'T' => result.columns = parse_column_names(frame.body),
+                b'D' => {
+                    let row: Row = row_values(frame.body).map(|value| value.map(value_text)).collect();
+                    bytes += row.iter().flatten().map(String::len).sum::<usize>();
+                    result.is_truncated = result.rows.len() >= WATCH_ROW_LIMIT || bytes > MAX_RESULT_BYTES;
+                    result.rows.extend((!result.is_truncated).then_some(row));
+                }
+                b'E' => drop(error.get_or_insert_with(|| parse_error_fields(frame.body))),
+                b'Z' => unanswered -= 1,
+                _ => {}
+            }
+        }
+        Ok(error.map_or(Ok(result), Err))
+    }
+}
+
+/// The extended protocol takes only one statement, so the text can't end the transaction and continue. It also lets the server stop at
+/// the row limit (manual, "Extended Query").
+fn request(query: &str) -> io::Result<BytesMut> {
+    let mut out = BytesMut::new();
+    frontend::query(sql::BEGIN_READ_ONLY, &mut out)?;
+    frontend::parse("", query, [], &mut out)?;
+    frontend::bind("", "", [], [(); 0], |(), _| Ok(IsNull::Yes), [], &mut out)
+        .map_err(|_| io::Error::other("the query can't be sent"))?;
+    frontend::describe(b'P', "", &mut out)?;
+    // One more row shows that the result is truncated.
+    frontend::execute("", i32::try_from(WATCH_ROW_LIMIT + 1).unwrap_or(i32::MAX), &mut out)?;
+    frontend::sync(&mut out);
+    frontend::query(sql::ROLLBACK, &mut out)?;
+    Ok(out)
+}
+
+/// A value with its control characters spelled out. A long one ends with a hash, so that a difference in the omitted part is found.
+fn value_text(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(bytes);
+    let escape = |text: &str| escape_control_chars(&text.replace('\t', "\\t"));
+    let Some((end, _)) = text.char_indices().nth(MAX_VALUE_CHARS) else { return escape(&text) };
+    let mut hasher = DefaultHasher::new();
+    bytes.hash(&mut hasher);
+    format!("{}… #{:016x}", escape(&text[..end]), hasher.finish())
+}
