@@ -19,7 +19,7 @@ use crate::runtime::{Runtime, versions};
 use crate::scenario::{self, LoadError};
 use crate::ui::start_menu::MenuTarget;
 use cmd::{
-    chaos, check, class, clean, course, doctor, eject, exam, export, list, man, notes, price, replay, run, send,
+    chaos, check, class, clean, course, doctor, eject, exam, export, list, man, notes, price, replay, run, send, testdb,
 };
 use headless::RunMode;
 use lab_spec::{LabSpec, Purpose};
@@ -43,6 +43,7 @@ mod print;
 mod progress;
 pub mod recorder;
 mod reports;
+mod schema;
 pub mod session;
 mod setup;
 mod share;
@@ -156,6 +157,7 @@ async fn run(cli: Cli) -> Result<u8> {
         }
         CliCommand::Do { argv: words, lab } => send::run(common, lab.as_deref(), words.join(" ")).await,
         CliCommand::Env { lab } => run::print_env_exports(common, lab.as_deref()).await,
+        CliCommand::Testdb(args) => testdb::run(common, args).await,
         CliCommand::Run { fresh: true, standbys, topology, argv: words, .. } => {
             let spec = LabSpec::for_program(resolve_topology(topology.as_deref(), standbys)?, Purpose::Program(words));
             open_lab_then_start_screen(common, spec, &RunMode::silent()).await
@@ -305,7 +307,9 @@ impl Launch<'_> {
         let major = versions::major_of(&runtime.postgres_version()).unwrap_or(POSTGRES);
         let opening = spec.to_lab_config(common, &info, major, !mode.headless);
         let seed = if let Purpose::Chaos(options) = &spec.purpose { Some(options.chaos.seed) } else { None };
-        let recorder = match Recorder::for_lab(common, &opening, seed) {
+        // Test runs are frequent, and would displace the recordings of lessons.
+        let is_recorded = common.record.is_some() || !spec.topology.test_database;
+        let recorder = match if is_recorded { Recorder::for_lab(common, &opening, seed) } else { Ok(None) } {
             Ok(recorder) => recorder,
             Err(why) => {
                 // The engine check may have created the lab's network.
@@ -313,7 +317,7 @@ impl Launch<'_> {
                 return Err(why);
             }
         };
-        let mut session = LabSession::open(runtime, info.key, opening, recorder)?;
+        let mut session = LabSession::open(runtime, info.key.clone(), opening, recorder)?;
         session.classroom = mode.classroom.clone();
         // Chaos evaluates the results of its own commands, so no other program may control its lab.
         if seed.is_none()
@@ -330,6 +334,9 @@ impl Launch<'_> {
                 (Purpose::Exam(exam), _) => ended = exam.spawn_trials(session.lab_handle(), ended),
                 (Purpose::Program(words), Some(primary)) => {
                     ended = run::run_program_until_exit(words, info.lab, primary.clone(), ended);
+                }
+                (Purpose::Test(test), Some(primary)) => {
+                    ended = test.start(session.context.clone(), &info, primary.clone(), ended);
                 }
                 _ => {}
             }

@@ -14,11 +14,13 @@ use crate::ui::Shade;
 mod exam;
 mod help;
 mod shell;
+mod testdb;
 mod values;
 
 pub use exam::{ExamArgs, ExamLimits};
 pub use help::{build_clap_command, lab_commands_help, unused_options_warning};
 pub use shell::ShellArgs;
+pub use testdb::TestdbArgs;
 use values::{
     fault_kind_parser, parse_byte_size, parse_columns_and_rows, parse_duration, parse_recording_position,
     parse_report_path, parse_setting_assignment, parse_writable_path,
@@ -330,18 +332,22 @@ pub enum CliCommand {
         #[arg(long, value_name = "ID")]
         lab: Option<String>,
     },
-    /// Run your application against the running lab or a new cluster.
+    /// Run your tests against a temporary database with a standby.
+    ///
+    /// Sets DATABASE_URL, REPLICA_DATABASE_URL and the PG* variables, and removes the cluster afterwards. `replab do` controls it from inside.
+    Testdb(TestdbArgs),
+    /// Run your application against the running lab.
     ///
     /// Sets DATABASE_URL and the PG* variables, and afterwards reports the lab's events.
     Run {
-        /// Start a temporary cluster for the program, and remove it afterwards.
-        #[arg(long, conflicts_with = "lab")]
+        /// Start a temporary cluster for the program, and remove it afterwards. Superseded by `testdb`.
+        #[arg(long, hide = true, conflicts_with = "lab")]
         fresh: bool,
         /// Number of standbys of the temporary cluster (0 to 16).
-        #[arg(long, value_name = "N", requires = "fresh", default_value_t = 1, value_parser = clap::value_parser!(u32).range(0..=16))]
+        #[arg(long, hide = true, value_name = "N", requires = "fresh", default_value_t = 1, value_parser = clap::value_parser!(u32).range(0..=16))]
         standbys: u32,
         /// The temporary cluster: a topology file, or abroad, regions or zones.
-        #[arg(long, value_name = "FILE", requires = "fresh", conflicts_with = "standbys")]
+        #[arg(long, hide = true, value_name = "FILE", requires = "fresh", conflicts_with = "standbys")]
         topology: Option<PathBuf>,
         /// The lab's ID, if several are running.
         #[arg(long, value_name = "ID")]

@@ -38,7 +38,7 @@ pub use goal_query::answer_goal_query;
 pub use handover::probes::probe_nodes_periodically;
 pub use lab::consoles::close_all_sessions;
 pub use lab::keep_running::close_lab_keeping_servers;
-pub use lab::tear_down_lab;
+pub use lab::{tear_down_lab, wait_for_standbys_to_replay};
 pub use link::endpoints::{Endpoint, RoleHolders};
 pub use link::firewall_check::watch_for_firewalls;
 pub use link::{refresh_relay_targets, spawn_traffic_reporter};

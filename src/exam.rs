@@ -74,6 +74,9 @@ pub struct ExamReport {
     pub trials: Vec<TrialReport>,
     /// Why the exam could not start or continue.
     pub error: Option<String>,
+    /// The file with everything that the program printed; None if it printed nothing.
+    #[serde(default)]
+    pub output: Option<String>,
 }
 
 /// The result of a trial.
@@ -109,6 +112,11 @@ pub struct TrialMetrics {
 }
 
 impl ExamReport {
+    /// A sentence that names the file with the program's output.
+    pub fn output_note(&self) -> Option<String> {
+        self.output.as_ref().map(|path| format!("the program's whole output is in {path}"))
+    }
+
     /// How many trials have this grade.
     pub fn count_trials_with_grade(&self, grade: Grade) -> usize {
         self.trials.iter().filter(|trial| trial.grade == grade).count()

@@ -11,6 +11,7 @@ pub mod driver;
 pub mod framing;
 pub mod probe;
 pub mod quote;
+pub mod script;
 pub mod secret;
 pub mod sql;
 pub mod watch;

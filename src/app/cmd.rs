@@ -17,3 +17,4 @@ pub(super) mod replay;
 pub(super) mod run;
 pub(super) mod send;
 pub(super) mod shell;
+pub(super) mod testdb;

@@ -1,14 +1,17 @@
 //! Runs a program through trials in a running lab, for `replab exam` and the lesson command `exam`.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use crate::app::cmd::run::environment;
+use crate::app::schema::Schema;
 use crate::cli::{ExamArgs, ExamLimits, exit};
 use crate::exam::TrialReport;
 use crate::exam::evidence::Evidence;
 use crate::model::basics::text::{count_with_noun, format_micros};
-use crate::model::commands::{Command, SubscriptionCommand};
+use crate::model::commands::Command;
 use crate::model::work::exam::{Grade, Trial};
 use crate::model::{Lab, NodeName};
 use crate::pg::sql;
@@ -19,11 +22,14 @@ use trials::TrialRoles;
 
 mod addresses;
 mod cluster;
+mod output;
+mod pooler;
 mod program;
 pub mod shop;
 mod trials;
 
 pub use cluster::LabHandle;
+pub use output::create_output_file;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A program that has changed its schema within this time is still in its migrations.
@@ -44,8 +50,10 @@ pub struct ExamOptions {
     pub args: ExamArgs,
     /// The trials, each with the pause before it in milliseconds.
     pub plan: Vec<(Trial, u64)>,
-    /// SQL that creates the program's tables.
-    pub schema: Option<String>,
+    /// Creates the program's tables.
+    pub schema: Option<Schema>,
+    /// The file that gets the program's output.
+    pub output: PathBuf,
 }
 
 /// Runs the trials and reports each result. After a failure the program is restarted and the cluster reset, so that failures don't cascade.
@@ -70,13 +78,16 @@ pub async fn run_all_trials(
             if number > 0 {
                 cluster.execute(Command::RESET).await?;
             }
-            let addresses = ExamAddresses::open(cluster, &options.args.functions).await?;
-            prepare_grants_and_schema(cluster, options.schema.as_deref()).await?;
-            let mut examiner = Examiner::start(cluster, addresses, &options.args.argv, options.args.limits)?;
+            let mut addresses = ExamAddresses::open(cluster, &options.args.functions).await?;
+            addresses.variables.extend(environment::user_options());
+            prepare_grants_and_schema(cluster, options.schema.as_ref()).await?;
+            let mut examiner =
+                Examiner::start(cluster, addresses, &options.args.argv, options.args.limits, Some(&options.output))?;
             let report = examiner.run_trial(*trial, pause).await?;
             (examiner, report)
         };
         report.why += &remark;
+        pooler::adapt_advice(&mut report, &examiner.addresses);
         cluster.report_grade(*trial, report.grade, &report.why).await;
         running = (report.grade != Grade::Failed).then_some(examiner);
         on_result(report);
@@ -85,19 +96,15 @@ pub async fn run_all_trials(
 }
 
 /// Grants the program the privileges it would have on its own cluster, and creates its tables.
-async fn prepare_grants_and_schema(cluster: &LabHandle, schema: Option<&str>) -> Result<(), ExamAbort> {
-    let primaries: Vec<NodeName> = cluster.lab().groups.iter().filter_map(|group| group.primary.clone()).collect();
+async fn prepare_grants_and_schema(cluster: &LabHandle, schema: Option<&Schema>) -> Result<(), ExamAbort> {
+    let lab = cluster.lab();
+    let primaries: Vec<NodeName> = lab.groups.iter().filter_map(|group| group.primary.clone()).collect();
     if let Some(schema) = schema {
-        let created = match &primaries[..] {
-            [only] => cluster.try_execute(sql_command(only, schema)).await,
-            _ => cluster.try_execute(SubscriptionCommand::Ddl(schema.to_owned())).await,
-        };
-        created.map_err(|why| ExamAbort(exit::USAGE, format!("the SQL of --schema failed: {why}")))?;
+        let loaded = schema.load_for_exam(&lab.shared.lab, &lab.shared.postgres, &primaries).await;
+        loaded.map_err(|why| ExamAbort(why.exit_code, why.message))?;
     }
     for primary in primaries {
-        cluster
-            .execute(sql_command(&primary, &format!("{}; {}", sql::OWN_CLUSTER.join("; "), sql::SHARE_TABLES)))
-            .await?;
+        cluster.execute(sql_command(&primary, &sql::OWN_CLUSTER.join("; "))).await?;
     }
     Ok(())
 }
@@ -118,8 +125,9 @@ impl<'a> Examiner<'a> {
         addresses: ExamAddresses,
         words: &[String],
         limits: ExamLimits,
+        output: Option<&Path>,
     ) -> Result<Self, ExamAbort> {
-        let program = ExaminedProgram::start(words, &addresses.variables);
+        let program = ExaminedProgram::start(words, &addresses.variables, output);
         let program = program.map_err(|why| ExamAbort(exit::USAGE, format!("can't run {}: {why}", words[0])))?;
         Ok(Self { cluster, program, addresses, limits, has_reader: false })
     }

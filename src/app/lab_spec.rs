@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::app::cmd::chaos;
-use crate::app::cmd::exam;
+use crate::app::cmd::{chaos, exam, testdb};
 use crate::app::setup::{RuntimeInfo, RuntimeNeeds};
 use crate::cli::GlobalOptions;
 use crate::model::lab::messages::{LabConfig, WriterPlan};
@@ -27,6 +26,8 @@ pub(super) enum Purpose {
     Chaos(chaos::ChaosOptions),
     /// The lab serves this program alone and ends with it.
     Program(Vec<String>),
+    /// The same with a test database.
+    Test(testdb::TestRun),
     /// The lab serves one exam and ends with it.
     Exam(exam::Exam),
 }
@@ -73,8 +74,8 @@ impl LabSpec {
         let Scenario { topology, script, writer, requires, .. } = scenario;
         let links = script.needs_link_relays(&topology);
         let (freezer, cpu_limits) = (script.freezes_nodes(), script.needs_cpu_shares());
-        let needs =
-            RuntimeNeeds { min_version: requires.max(topology.min_postgres_major()), freezer, links, cpu_limits };
+        let min_version = requires.max(topology.min_postgres_major());
+        let needs = RuntimeNeeds { min_version, freezer, links, cpu_limits, prefers_processes: false };
         Self { needs, script: Some(script), writer, ..Self::sandbox(topology) }
     }
 

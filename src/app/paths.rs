@@ -31,6 +31,11 @@ pub fn sockets_dir() -> Result<PathBuf> {
     Ok(xdg_base_dirs()?.state.join("run"))
 }
 
+/// The directory for the output of examined programs.
+pub fn exam_outputs_dir() -> Result<PathBuf> {
+    Ok(xdg_base_dirs()?.state.join("exams"))
+}
+
 /// The directory for recordings made without `--record`.
 pub fn recordings_dir() -> Result<PathBuf> {
     Ok(xdg_base_dirs()?.state.join("recordings"))

@@ -1,9 +1,11 @@
-//! Finds a runtime for a lab, always in the same order: Docker, or local PostgreSQL programs. If none works, the error gives a fix for each.
+//! Finds a runtime for a lab, in this order: Docker, or local PostgreSQL programs. If none works, the error gives a fix for each.
 //!
 //! Outside of `runtime`, only this module, `cmd::clean` and `cmd::doctor` know which engines exist.
 
+use std::ffi::OsString;
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
+use std::path::Path;
 
 use color_eyre::eyre::{Result, WrapErr};
 use tokio::sync::{mpsc, oneshot};
@@ -16,7 +18,7 @@ use crate::pg::secret::TemplateKey;
 use crate::recording::shipped;
 use crate::runtime::docker::{self, DockerRuntime, Engine, Image, ImageChoice, RelayMode};
 use crate::runtime::process::fetch::{self, PackageClient};
-use crate::runtime::process::{ProcessRuntime, Programs, how_to_install};
+use crate::runtime::process::{ProcessRuntime, Programs, how_to_install, library_path_env, program_environment};
 use crate::runtime::versions::{SUPPORTED, VersionRequirement};
 use crate::runtime::{AnyRuntime, Dirs, ProgressSender, Provision, RuntimeError, install, owner};
 
@@ -94,6 +96,14 @@ pub async fn find_runtime(
     let lab = owner::new_lab_id();
     let key = TemplateKey::load_or_create(&dirs.cache).wrap_err("can't store the template key")?;
     let info = |kind, source| RuntimeInfo { lab: lab.clone(), kind, source, key: key.clone() };
+    if needs.prefers_processes
+        && required.allows_process_runtime()
+        && let Ok(LocalPrograms::Installed(programs)) = find_local_programs(&required, &dirs)
+        && let dir = programs.dir().display().to_string()
+        && let Ok(runtime) = process_runtime(common, programs, &dirs, &lab).await
+    {
+        return Ok((runtime, info("process", dir)));
+    }
     let (mut tried, mut missing_major) = (Vec::new(), None);
     // Pulling or building an image takes a minute: try that last if local binaries are allowed too.
     let mut engine_without_image = None;
@@ -152,6 +162,17 @@ pub fn client_programs() -> Option<Programs> {
     Programs::find(None, VersionRequirement::default())
         .ok()
         .or_else(|| fetch::find_downloaded_postgres(&xdg_base_dirs().ok()?, VersionRequirement::default()))
+}
+
+/// The variables that the programs in `dir` need. A program that only calls them gets no more than the path of their libraries.
+pub fn client_environment(dir: &Path, is_one_of_them: bool) -> Vec<(&'static str, OsString)> {
+    let mut variables = if is_one_of_them { program_environment(dir) } else { library_path_env(dir) };
+    for (name, value) in &mut variables {
+        if let Some(own) = std::env::var_os(name).filter(|own| !own.is_empty()) {
+            value.extend([":".into(), own]);
+        }
+    }
+    variables
 }
 
 /// PostgreSQL's programs on this machine.

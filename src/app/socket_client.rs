@@ -17,6 +17,8 @@ use crate::model::escape_control_chars;
 use crate::runtime::{ShellInput, ShellOutput};
 use crate::ui::notes::Notes;
 
+/// Names the lab of a client that has no `--lab`. `replab testdb` sets it for its command.
+pub const LAB_VARIABLE: &str = "REPLAB_LAB";
 /// Time for a lab's first line: a running lab responds immediately.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// No lab sends more bytes than this, however long the connection lasts.
@@ -36,6 +38,8 @@ pub struct LabConnection {
 impl LabConnection {
     /// Connects to the named lab, else to the only one; for notes, to the only one that plays a lesson.
     pub async fn open(lab_id: Option<&str>, body: RequestBody) -> Result<Self> {
+        let inherited = std::env::var(LAB_VARIABLE).ok().filter(|lab| !lab.is_empty());
+        let lab_id = lab_id.or(inherited.as_deref());
         let running = socket::list_reachable_labs(&paths::sockets_dir()?);
         let is_choice = lab_id.is_none() && running.len() > 1;
         let mut labs = Vec::new();

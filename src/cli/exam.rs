@@ -24,8 +24,8 @@ pub struct ExamArgs {
     /// N primaries that replicate to each other (2 to 4), instead of one with standbys.
     #[arg(long, value_name = "N", conflicts_with = "topology", value_parser = clap::value_parser!(u8).range(2..=4))]
     pub masters: Option<u8>,
-    /// SQL that creates the application's tables in schema public, on every primary.
-    #[arg(long, value_name = "FILE.sql")]
+    /// Load this file on every primary first: SQL for psql, or an archive of pg_dump.
+    #[arg(long, value_name = "FILE")]
     pub schema: Option<PathBuf>,
     /// A function that writes: a query which calls it counts as a write. Repeatable.
     #[arg(long = "writes", value_name = "FUNCTION")]

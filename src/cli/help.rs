@@ -42,7 +42,8 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
     (
         "Test your application",
         &[
-            ("run", &[SELECT, START, SESSION, &["quiet", "read-only"]]),
+            ("testdb", &[SELECT, START, SESSION, &["quiet"]]),
+            ("run", &[&["quiet"]]),
             ("env", &[&["json"]]),
             ("exam", &[SELECT, START, SCREEN, OUTPUT, SESSION]),
         ],
@@ -72,12 +73,13 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
 ];
 
 /// Subcommands that refuse a global option with an error of their own.
-const REFUSED: [(&str, &str); 6] = [
+const REFUSED: [(&str, &str); 7] = [
     ("replay", "record"),
     ("class", "record"),
     ("chaos", "read-only"),
     ("price", "read-only"),
     ("exam", "read-only"),
+    ("testdb", "read-only"),
     ("share", "read-only"),
 ];
 
@@ -86,8 +88,7 @@ fn effective_options(matches: &ArgMatches) -> Option<(&str, OptionSets)> {
     let (name, args) = matches.subcommand()?;
     let (_, listed) = SECTIONS.into_iter().flat_map(|(_, rows)| rows).find(|(known, _)| *known == name)?;
     let found: (&str, OptionSets) = match (name, args.subcommand_name()) {
-        ("run", _) if args.get_flag("fresh") => ("run --fresh", *listed),
-        ("run", _) => ("run without --fresh", &[&["quiet"]]),
+        ("run", _) if args.get_flag("fresh") => ("run --fresh", &[SELECT, START, SESSION, &["quiet", "read-only"]]),
         ("list", _) if args.get_flag("recordings") || args.get_flag("progress") => (name, &[&["json"]]),
         ("image", Some("build")) => ("image build", &[&["image", "postgres", "quiet"]]),
         ("image", _) => ("image list", &[&["json"]]),
@@ -182,7 +183,7 @@ mod tests {
         for (args, expected) in [
             ("--runtime auto check a", Some("--runtime has no effect on check")),
             ("list -q", Some("--quiet has no effect on list")),
-            ("run --postgres 15 --set a=b psql", Some("--postgres, --set have no effect on run without --fresh")),
+            ("run --postgres 15 --set a=b psql", Some("--postgres, --set have no effect on run")),
             ("image list --postgres 17", Some("--postgres has no effect on image list")),
             ("image --postgres 17 build", None),
             ("run --fresh --postgres 15 psql", None),

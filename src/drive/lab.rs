@@ -7,12 +7,14 @@ mod startup;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures_util::future::{join_all, try_join, try_join_all};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::drive::member::{self, standby};
+use crate::drive::polling::{POLL_INTERVAL, poll_until_true};
 use crate::drive::subscriptions::{self, failover};
 use crate::drive::{ActionResult, Context, Failure, Operation, Result, link};
 use crate::model::lab::messages::{Msg, OpOutput, Platform};
@@ -22,6 +24,7 @@ use crate::model::nodes::topology::Topology;
 use crate::model::work::node_rows::{ClusterReading, NodeReading};
 use crate::model::{NodeName, lock_ignoring_poison};
 use crate::pg::conf::{self, Setting};
+use crate::pg::sql::application;
 use crate::runtime::{Nodes, Runtime, TemplateSpec};
 use startup::Startup;
 
@@ -31,6 +34,8 @@ const TRACK_COMMIT_TIMESTAMP: &str = "track_commit_timestamp";
 const MAX_ORIGINS: &str = "40";
 /// What a standby needs to copy its primary's slots (manual, "Replication Slot Synchronization"), besides a slot of its own and a database in `primary_conninfo`.
 const SLOT_SYNC_SETTINGS: [&str; 2] = [conf::SYNC_SLOTS, "hot_standby_feedback"];
+/// How long a standby may take to replay what a new cluster was filled with.
+const REPLAY_TIMEOUT: Duration = Duration::from_mins(2);
 
 pub async fn bring_up_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> ActionResult {
     op.lab.cluster.is_starting.store(true, Ordering::Relaxed);
@@ -42,7 +47,7 @@ pub async fn bring_up_cluster(op: &Operation<impl Runtime>, topology: &Topology)
 async fn start_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> ActionResult {
     let lab = &op.lab;
     store_settings_and_regions(lab, topology)?;
-    prepare_templates(lab, topology.groups().len()).await?;
+    prepare_templates(lab, topology).await?;
     let started = Instant::now();
     let startup = Startup::new(lab, topology)?;
     let standbys = startup.standbys.iter().map(|plan| startup.bring_up_standby(plan));
@@ -106,7 +111,7 @@ fn store_settings_and_regions(lab: &Context<impl Nodes>, topology: &Topology) ->
     Ok(())
 }
 
-async fn prepare_templates<R: Runtime>(lab: &Arc<Context<R>>, group_count: usize) -> Result<()> {
+async fn prepare_templates<R: Runtime>(lab: &Arc<Context<R>>, topology: &Topology) -> Result<()> {
     let (progress, mut phases) = mpsc::unbounded_channel();
     let listener = Arc::clone(lab);
     let showing = tokio::spawn(async move {
@@ -114,7 +119,11 @@ async fn prepare_templates<R: Runtime>(lab: &Arc<Context<R>>, group_count: usize
             listener.send_to_model(Msg::Phase(None, text)).await;
         }
     });
-    let templates: Vec<TemplateSpec> = (0..group_count).map(|group| conf::template_spec(&lab.key, group)).collect();
+    let templates = (0..topology.groups().len()).map(|group| conf::template_spec(&lab.key, group));
+    let mut templates: Vec<TemplateSpec> = templates.collect();
+    if topology.test_database {
+        templates[0].sql += &application::test_database_script();
+    }
     let done = lab.runtime.prepare_templates(&templates, &progress).await;
     showing.abort();
     Ok(done?)
@@ -128,6 +137,20 @@ fn reset_retry_interval(lab: &Context<impl Nodes>, name: NodeName) {
             tracing::warn!(%name, %why, "wal_retrieve_retry_interval stays short");
         }
     });
+}
+
+/// Waits until all other nodes have replayed what the primary has written so far. Fails after two minutes.
+pub async fn wait_for_standbys_to_replay(lab: &Context<impl Nodes>, primary: &NodeName) -> Result<()> {
+    let written: String = lab.control_connection(primary)?.query_value(application::WAL_POSITION).await?;
+    let has_replayed = application::has_replayed(&written);
+    for name in lab.node_names().iter().filter(|name| *name != primary) {
+        let control = lab.control_connection(name)?;
+        if !poll_until_true(REPLAY_TIMEOUT, POLL_INTERVAL, || control.has_row(&has_replayed)).await? {
+            let limit = REPLAY_TIMEOUT.as_secs();
+            return Err(Failure(format!("{name} has not replayed the WAL of {primary} within {limit} s")));
+        }
+    }
+    Ok(())
 }
 
 pub async fn reset_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> ActionResult {

@@ -304,9 +304,9 @@ pub fn shell_passfile(passwords: &Passwords) -> NodeFile {
     private_dir_file(SHELL_PASSFILE, roles.map(|(role, password)| passfile_line(role, password)).concat())
 }
 
-/// The text of a passfile for external applications: they have the rights of a lesson.
-pub fn application_passfile(lesson_password: &Secret) -> String {
-    passfile_line(sql::LESSON_ROLE, lesson_password)
+/// The text of a passfile for external applications: they have the rights of a lesson, or own the test database.
+pub fn application_passfile(password: &Secret, has_test_database: bool) -> String {
+    passfile_line(if has_test_database { sql::application::SUPERUSER } else { sql::LESSON_ROLE }, password)
 }
 
 fn passfile_line(role: &str, password: &Secret) -> String {

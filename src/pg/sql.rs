@@ -4,6 +4,7 @@
 use super::quote::{ident, literal};
 use crate::model::Lsn;
 
+pub mod application;
 pub mod compare;
 pub mod files;
 pub mod fingerprints;
@@ -28,7 +29,7 @@ pub const CONTROL_NAME: &str = "replab control";
 
 /// The template's roles, database and tables, for psql in database `postgres`.
 ///
-/// Lessons may use the tables that a learner creates as superuser: goals query them.
+/// Lessons may use the tables that a learner creates as superuser: goals query them. Their role can read the whole database, for pg_dump.
 /// `pg_rewind` needs the granted functions where it doesn't log in as superuser (manual, `pg_rewind`, Notes).
 pub(super) fn template_setup_script(verifier: &str) -> String {
     let verifier = literal(verifier);
@@ -46,6 +47,9 @@ GRANT EXECUTE ON FUNCTION pg_catalog.pg_read_binary_file(text) TO {REPL_ROLE};
 GRANT EXECUTE ON FUNCTION pg_catalog.pg_read_binary_file(text, bigint, bigint, boolean) TO {REPL_ROLE};
 CREATE DATABASE {DATABASE} OWNER {CONTROL_ROLE};
 \\connect {DATABASE}
+ALTER DEFAULT PRIVILEGES FOR ROLE {CONTROL_ROLE}, SESSION_USER GRANT USAGE ON SCHEMAS TO {LESSON_ROLE};
+ALTER DEFAULT PRIVILEGES FOR ROLE {CONTROL_ROLE}, SESSION_USER GRANT SELECT ON TABLES TO {LESSON_ROLE};
+ALTER DEFAULT PRIVILEGES FOR ROLE {CONTROL_ROLE}, SESSION_USER GRANT SELECT ON SEQUENCES TO {LESSON_ROLE};
 {TABLES}{}{PUBLICATION}\
 RESET ROLE;
 ALTER DEFAULT PRIVILEGES FOR ROLE {CONTROL_ROLE}, SESSION_USER IN SCHEMA public GRANT SELECT, INSERT, UPDATE, DELETE ON TABLES TO {LESSON_ROLE};
@@ -72,8 +76,6 @@ INSERT INTO replab.heartbeat SELECT id, 0, 'epoch' FROM generate_series(1, 26) i
 CREATE TABLE replab.marker (lab text NOT NULL);
 GRANT USAGE ON SCHEMA replab TO replab_writer;
 GRANT SELECT, INSERT ON replab.writes TO replab_writer;
-GRANT USAGE ON SCHEMA replab TO replab_lesson;
-GRANT SELECT ON replab.writes, replab.heartbeat, replab.marker TO replab_lesson;
 GRANT CREATE ON SCHEMA public TO replab_lesson;
 ";
 /// What groups share that receive each other's writes. `orders` belongs to lessons, which may change the table itself.
@@ -400,9 +402,6 @@ pub(super) const INSERT_POSITION: &str = "SELECT pg_current_wal_insert_lsn()";
 /// More rights for programs that have a cluster of their own: their tests create schemas, databases and extensions.
 pub const OWN_CLUSTER: [&str; 2] =
     ["GRANT CREATE ON DATABASE lab TO replab_lesson", "ALTER ROLE replab_lesson CREATEDB CREATEROLE"];
-/// Gives programs the tables that the lab's own role has created for them.
-pub const SHARE_TABLES: &str = "GRANT ALL ON ALL TABLES IN SCHEMA public TO replab_lesson; \
-                                GRANT ALL ON ALL SEQUENCES IN SCHEMA public TO replab_lesson";
 /// Leaves programs no connection: new ones get SQLSTATE 53300, as from a server that is full.
 pub const NO_CONNECTIONS: [&str; 2] = [
     "ALTER ROLE replab_lesson CONNECTION LIMIT 0",

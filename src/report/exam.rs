@@ -60,7 +60,7 @@ fn build_document(report: &ExamReport) -> ReportDocument {
     ReportDocument {
         title: format!("Exam of {}", report.program),
         verdict: (tone, summary(report)),
-        findings: report.error.iter().cloned().collect(),
+        findings: report.error.iter().cloned().chain(report.output_note()).collect(),
         sections: vec![section("Trials", &head, report.trials.iter().map(row))],
     }
 }
@@ -83,5 +83,9 @@ fn junit_page(report: &ExamReport) -> String {
     let cases: Vec<JunitCase> = report.trials.iter().map(case).chain(error).collect();
     let properties =
         [("program", report.program.clone()), ("postgres", report.postgres.clone()), ("seed", report.seed.to_string())];
-    junit::start_suite("exam", &cases, cases.iter().map(|case| case.seconds).sum(), &properties).finish()
+    let mut page = junit::start_suite("exam", &cases, cases.iter().map(|case| case.seconds).sum(), &properties);
+    if let Some(note) = report.output_note() {
+        page.text_element("system-out", &[], &note);
+    }
+    page.finish()
 }

@@ -39,7 +39,8 @@ pub(super) fn render_xml(report: &Report, lab: &Lab) -> String {
 pub(super) fn start_suite(suite: &str, cases: &[JunitCase], seconds: f64, properties: &[(&str, String)]) -> Markup {
     let count = |is: fn(&TestStatus) -> bool| cases.iter().filter(|case| is(&case.status)).count();
     let mut page = Markup::with_prologue("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
-    for (element, name) in [("testsuites", "replab"), ("testsuite", suite)] {
+    // The schema of Jenkins' xUnit plugin (junit-10.xsd) allows `skipped` only on a `testsuite`.
+    for (element, name, has_skipped) in [("testsuites", "replab", false), ("testsuite", suite, true)] {
         let totals: [Attribute<'_>; 6] = [
             ("name", &name),
             ("tests", &cases.len()),
@@ -48,6 +49,7 @@ pub(super) fn start_suite(suite: &str, cases: &[JunitCase], seconds: f64, proper
             ("skipped", &count(|fate| matches!(fate, TestStatus::Skipped(_)))),
             ("time", &format!("{seconds:.3}")),
         ];
+        let totals: Vec<_> = totals.into_iter().filter(|(name, _)| has_skipped || *name != "skipped").collect();
         page.open(element, &totals);
     }
     page.open("properties", &[]);

@@ -19,7 +19,7 @@ use crate::runtime::{Dirs, Owner, Result, RuntimeError, RuntimeEvent, lock_ignor
 use directories::LabFile;
 use node::ProcessNode;
 use os_user::OsUser;
-pub use programs::{Programs, how_to_install};
+pub use programs::{Programs, how_to_install, library_path_env, program_environment};
 
 mod by_hand;
 pub mod clean;

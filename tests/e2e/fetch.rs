@@ -226,8 +226,8 @@ fn an_ordinary_user_plays(path: &str, client: &str) {
     let program = env.path().join("replab");
     fs::copy(env!("CARGO_BIN_EXE_replab"), &program).unwrap();
     let junit = home.join("junit.xml").display().to_string();
-    // The fetched programs come last in the PATH, and Debian's wrapper of the hidden ones is still there.
-    let shop = concat!("PSQL=${PATH##*:}/psql\n", include_str!("../../assets/exam/shop.sh"));
+    // Debian's wrapper of the hidden psql is still there.
+    let shop = include_str!("../../assets/exam/shop.sh");
     let exam = ["exam", "--only", "crash", "--report", &junit, "--", "sh", "-c", shop];
     for (verb, is_first) in
         [(&exam[..], true), (&["play", "01", "--headless"], false), (&["play", "07", "--headless"], false)]

@@ -1,29 +1,26 @@
 //! `replab exam`: opens a lab for a program, prints the result of each trial, and writes the reports.
 
-use std::io::{self, Read as _};
-use std::path::Path;
+use std::io;
 
-use color_eyre::eyre::{Result, bail};
+use color_eyre::eyre::{Result, WrapErr as _, bail};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::app::examiner::{self, ExamAbort, ExamOptions, LabHandle};
 use crate::app::headless::RunMode;
 use crate::app::print::{print, print_message};
+use crate::app::schema::Schema;
 use crate::app::signals::ShutdownSignal;
-use crate::app::{LabSpec, Purpose, is_interactive_terminal, open_and_run_lab, reports, resolve_topology};
+use crate::app::{LabSpec, Purpose, is_interactive_terminal, open_and_run_lab, paths, reports, resolve_topology};
 use crate::cli::{ExamArgs, GlobalOptions, UsageError, exit};
 use crate::exam::{ExamReport, TrialReport, plan_trials_with_pauses};
 use crate::model::nodes::topology::Topology;
 use crate::model::work::exam::{Grade, Trial};
 use crate::report::ReportFormat;
 use crate::report::exam::{HEAD, render_exam_report, summary, trial_row_cells};
-use crate::scenario::regular_file;
 
 /// The column at which the table's explanations wrap.
 const WIDTH: usize = 76;
-/// Maximum size of `--schema` in bytes: it must fit into one control socket request.
-const SCHEMA_MAX: usize = 48_000;
 
 /// An exam that waits for its lab.
 pub struct Exam {
@@ -70,7 +67,7 @@ pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
         None => resolve_topology(args.topology.as_deref(), 2)?,
     };
     let (plan, schema) =
-        (plan_trials_with_pauses(args.seed, &args.only), args.schema.as_deref().map(read_schema).transpose()?);
+        (plan_trials_with_pauses(args.seed, &args.only), args.schema.as_deref().map(Schema::read).transpose()?);
     let (planned, recover_ms) = (plan.len(), args.limits.recover.as_millis() as u64);
     let program = args.argv[0].clone();
     let (report, result) =
@@ -78,7 +75,9 @@ pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
     report.send_modify(|report| report.strict = args.strict);
     let (headless, print_results) = (!(args.watch && is_interactive_terminal()), !common.json && !common.quiet);
     let cuts = plan.iter().any(|(trial, _)| *trial == Trial::Cut);
-    let options = ExamOptions { args: args.clone(), plan, schema };
+    let dir = paths::exam_outputs_dir()?;
+    let output = examiner::create_output_file(&dir).wrap_err_with(|| format!("can't write to {}", dir.display()))?;
+    let options = ExamOptions { args: args.clone(), plan, schema, output: output.clone() };
     let mut spec = LabSpec::for_program(
         topology,
         Purpose::Exam(Exam { options, report, print_results: print_results && headless }),
@@ -88,6 +87,7 @@ pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
     let (code, _) = open_and_run_lab(common, spec, &RunMode { quiet, headless, ..RunMode::default() }).await?;
 
     let mut report = result.borrow().clone();
+    report.output = output.metadata().is_ok_and(|file| file.len() > 0).then(|| output.display().to_string());
     if report.trials.len() < planned {
         report
             .error
@@ -104,16 +104,6 @@ pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
     })
 }
 
-fn read_schema(path: &Path) -> Result<String, UsageError> {
-    let mut text = String::new();
-    let why = match regular_file::open(path).and_then(|mut file| file.read_to_string(&mut text)) {
-        Ok(0..=SCHEMA_MAX) => return Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n")),
-        Ok(_) => format!("it has more than {SCHEMA_MAX} bytes. Let the program create its tables"),
-        Err(why) => why.to_string(),
-    };
-    Err(UsageError(format!("can't read {}: {why}", path.display())))
-}
-
 fn print_final_report(common: &GlobalOptions, report: &ExamReport, trials_already_printed: bool) -> io::Result<()> {
     if common.json {
         print(&render_exam_report(report, ReportFormat::Json))?;
@@ -125,7 +115,9 @@ fn print_final_report(common: &GlobalOptions, report: &ExamReport, trials_alread
             print(&format!("\n{}\n", summary(report)))?;
         }
     }
-    report.error.as_deref().map_or(Ok(()), print_message)
+    report.error.as_deref().map_or(Ok(()), print_message)?;
+    let is_needed = !common.quiet || report.error.is_some() || report.has_failure();
+    report.output_note().filter(|_| is_needed && !common.json).as_deref().map_or(Ok(()), print_message)
 }
 
 /// Prints the table header before the first trial.

@@ -1,19 +1,23 @@
 //! Client programs for a running lab (`replab env`, `run` and `psql`): they get the servers' addresses and the privileges of a lesson.
 
+pub(in crate::app) mod environment;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt as _;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, bail};
+use futures_util::future::BoxFuture;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
 use crate::app::print::{print, print_error, print_json, print_message};
+use crate::app::schema::SchemaError;
 use crate::app::signals::{self, ShutdownSignal};
 use crate::app::socket::Reply;
-use crate::app::{setup, socket_client};
+use crate::app::socket_client;
 use crate::cli::{GlobalOptions, UsageError, exit};
 use crate::drive::Endpoint;
 use crate::model::commands::Sql;
@@ -28,8 +32,6 @@ const JOURNAL_QUIET_PERIOD: Duration = Duration::from_millis(1_500);
 /// The upper limit of that wait.
 const JOURNAL_LIMIT: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Variables that the user may have set, and that would lead to another server.
-const CONFLICTING_VARIABLES: [&str; 5] = ["PGPASSWORD", "PGHOSTADDR", "PGSERVICE", "PGSSLMODE", "PGOPTIONS"];
 
 /// The libpq environment that finds the primary (https://www.postgresql.org/docs/current/libpq-envars.html), plus one variable per address.
 pub fn libpq_env_variables(
@@ -61,13 +63,17 @@ pub fn libpq_env_variables(
         // One address without options: not every driver knows libpq's.
         ("DATABASE_URL", format!("postgresql://{user}@{primary}/{database}")),
     ];
-    let name = |endpoint: &Endpoint| match endpoint {
+    let own = all.iter().map(|(endpoint, at)| [address_variable(endpoint), at.to_string()]);
+    fixed.into_iter().map(|(name, value)| [name.to_owned(), value]).chain(own).collect()
+}
+
+/// The name of the variable with this endpoint's address.
+pub(super) fn address_variable(endpoint: &Endpoint) -> String {
+    match endpoint {
         Endpoint::Primary => "REPLAB_PRIMARY".to_owned(),
         Endpoint::Standby => "REPLAB_STANDBY".to_owned(),
         Endpoint::Node(node) | Endpoint::From(_, node) => node_variable(node.as_str()),
-    };
-    let own = all.iter().map(|(endpoint, at)| [name(endpoint), at.to_string()]);
-    fixed.into_iter().map(|(name, value)| [name.to_owned(), value]).chain(own).collect()
+    }
 }
 
 pub(in crate::app) fn node_variable(node: &str) -> String {
@@ -109,7 +115,7 @@ pub async fn print_env_exports(common: &GlobalOptions, lab: Option<&str>) -> Res
         let line = |(name, value): &(String, String)| format!("export {name}='{}'\n", value.replace('\'', r"'\''"));
         print(&format!(
             "unset {}\n{}",
-            CONFLICTING_VARIABLES.join(" "),
+            environment::conflicting_variables().join(" "),
             variables.iter().map(line).collect::<String>()
         ))?;
     }
@@ -120,7 +126,7 @@ pub async fn print_env_exports(common: &GlobalOptions, lab: Option<&str>) -> Res
 pub async fn run(common: &GlobalOptions, lab: Option<&str>, argv: &[String]) -> Result<u8> {
     let (mut variables, before) = variables_and_journal(lab).await?;
     add_password(&mut variables);
-    let code = run_program(argv, &variables).await?;
+    let code = run_program(environment::command(argv, &variables, None)).await?;
     if !common.quiet {
         let meanwhile = journal_since(lab, &before, code != exit::OK).await;
         if !meanwhile.is_empty() {
@@ -132,10 +138,10 @@ pub async fn run(common: &GlobalOptions, lab: Option<&str>, argv: &[String]) -> 
 
 /// For a lab that serves one program: runs it and resolves to its exit code, or to that of a signal received during startup.
 pub fn run_program_until_exit(
-    words: Vec<String>,
+    argv: Vec<String>,
     lab: String,
     primary: NodeName,
-    mut signals: ShutdownSignal,
+    signals: ShutdownSignal,
 ) -> ShutdownSignal {
     let prepared = async move {
         // The lab answers once its servers run.
@@ -148,34 +154,43 @@ pub fn run_program_until_exit(
             )
             .await?;
         }
-        Ok::<_, color_eyre::Report>(variables)
+        Ok(environment::command(&argv, &variables, None))
     };
+    run_when_prepared(Box::pin(prepared), signals)
+}
+
+/// Runs the command once the lab is ready for it. Resolves to its exit code, to that of a failed preparation, or to that of an earlier signal.
+pub(super) fn run_when_prepared(
+    prepared: BoxFuture<'static, Result<Command>>,
+    mut signals: ShutdownSignal,
+) -> ShutdownSignal {
     Box::pin(async move {
         let prepared = tokio::select! {
             code = &mut signals => return code,
             prepared = prepared => prepared,
         };
-        let why = match async { run_program(&words, &prepared?).await }.await {
+        let why = match async { run_program(prepared?).await }.await {
             Ok(code) => return code,
             Err(why) => why,
         };
-        // A lab that didn't start exits with its own error.
+        // A lab that didn't start exits with its own error meanwhile.
+        let known_code = why.downcast_ref::<SchemaError>().map(|error| error.exit_code);
         tokio::select! {
             code = signals => code,
-            () = sleep(JOURNAL_LIMIT) => {
+            () = sleep(if known_code.is_some() { Duration::ZERO } else { JOURNAL_LIMIT }) => {
                 drop(print_message(&why.to_string()));
-                exit::ENGINE
+                known_code.unwrap_or(exit::ENGINE)
             }
         }
     })
 }
 
-/// Some drivers read only `DATABASE_URL`: the password goes there, for the program alone. It is never printed.
+/// Some drivers read only a URL: the password goes there, for the program alone. It is never printed.
 pub(in crate::app) fn add_password(variables: &mut [(String, String)]) {
     let line =
         value_of(variables, "PGPASSFILE").and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
     let Some((_, password)) = line.trim().rsplit_once(':') else { return };
-    if let Some((_, url)) = variables.iter_mut().find(|(name, _)| name == "DATABASE_URL") {
+    for (_, url) in variables.iter_mut().filter(|(name, _)| name.ends_with("DATABASE_URL")) {
         *url = url.replacen('@', &format!(":{password}@"), 1);
     }
 }
@@ -211,38 +226,18 @@ pub async fn run_psql(lab: Option<&str>, node: Option<&str>) -> Result<u8> {
         variables.retain(|(name, _)| name != "PGTARGETSESSIONATTRS");
         variables.extend([("PGHOST".to_owned(), host.to_owned()), ("PGPORT".to_owned(), port.to_owned())]);
     }
-    run_program(&["psql".to_owned()], &variables).await
-}
-
-/// Builds a command with these variables and with PostgreSQL's client programs on its `PATH`.
-pub(in crate::app) fn command(program: &str, args: &[String], variables: &[(String, String)]) -> Command {
-    let mut command = Command::new(program);
-    for name in CONFLICTING_VARIABLES {
-        command.env_remove(name);
-    }
-    command.args(args).envs(variables.iter().cloned()).kill_on_drop(true);
-    if let Some(programs) = setup::client_programs() {
-        // psql and pgbench may exist only in this directory.
-        let on_path = std::env::var_os("PATH").unwrap_or_default();
-        let is_on_path = std::env::split_paths(&on_path).any(|dir| dir.join(program).is_file());
-        let dirs = std::env::split_paths(&on_path).chain([programs.dir().to_owned()]);
-        command.envs(std::env::join_paths(dirs).map(|path| ("PATH", path)));
-        if !is_on_path && programs.path(program).is_file() {
-            command.envs(programs.environment());
-        }
-    }
-    command
+    run_program(environment::command(&["psql".to_owned()], &variables, None)).await
 }
 
 /// Runs a program and returns its exit code, or 128 + signal as a shell does. The program handles signals itself.
-async fn run_program(command_line: &[String], variables: &[(String, String)]) -> Result<u8> {
-    let Some((program, args)) = command_line.split_first() else { return Ok(exit::USAGE) };
+async fn run_program(mut command: Command) -> Result<u8> {
     // From here on Ctrl-C, which both processes get, ends only the program.
     let mut ended = signals::install_shutdown_handlers();
-    let mut child = match command(program, args, variables).spawn() {
+    let mut child = match command.spawn() {
         Ok(child) => child,
         Err(why) => {
-            print_message(&format!("can't run {}: {why}", escape_control_chars(program)))?;
+            let program = escape_control_chars(&command.as_std().get_program().to_string_lossy());
+            print_message(&format!("can't run {program}: {why}"))?;
             return Ok(exit::USAGE);
         }
     };

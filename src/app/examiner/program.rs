@@ -1,6 +1,7 @@
 //! The program under exam. Its process group never outlives replab, however replab exits.
 
 use std::collections::BTreeSet;
+use std::io::Write as _;
 use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
@@ -15,7 +16,8 @@ use tokio::process::{Child, Command};
 use tokio::sync::{broadcast, watch};
 use tokio::time::timeout;
 
-use crate::app::cmd::run;
+use crate::app::cmd::run::environment;
+use crate::app::print::print_message;
 use crate::model::escape_control_chars;
 use crate::relay::sockets;
 use crate::runtime::owner::ProcStat;
@@ -35,9 +37,15 @@ pub(super) struct ExaminedProgram {
 }
 
 impl ExaminedProgram {
-    pub(super) fn start(argv: &[String], variables: &[(String, String)]) -> io::Result<Self> {
+    /// Starts the program. All its output is appended to `output_file`.
+    pub(super) fn start(
+        argv: &[String],
+        variables: &[(String, String)],
+        output_file: Option<&Path>,
+    ) -> io::Result<Self> {
+        let mut file = output_file.map(|path| fs::File::options().append(true).create(true).open(path)).transpose()?;
         let (reader, writer) = io::pipe()?;
-        let mut command = run::command(&argv[0], &argv[1..], variables);
+        let mut command = environment::command(argv, variables, None);
         command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
         let child = command.process_group(0).spawn()?;
         let group = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or(io::ErrorKind::NotFound)?;
@@ -50,6 +58,10 @@ impl ExaminedProgram {
         tokio::spawn(async move {
             let mut chunk = vec![0; 8 << 10];
             while let Ok(count @ 1..) = reader.read(&mut chunk).await {
+                if let Some(Err(error)) = file.as_mut().map(|file| file.write_all(&chunk[..count])) {
+                    drop(print_message(&format!("the rest of the program's output is not saved: {error}")));
+                    file = None;
+                }
                 drop(each.send(chunk[..count].to_vec()));
                 last.send_modify(|last| {
                     last.extend(&chunk[..count]);

@@ -53,7 +53,7 @@ async fn run_trial(cluster: &LabHandle, trial: Trial, conninfo: &[(String, Strin
         addresses.variables.extend(psql.map(|(name, value)| (name.to_owned(), value.to_string_lossy().into_owned())));
     }
     let words = ["sh", "-c", SCRIPT, "shop", &conninfo_with_exam_addresses(conninfo, &addresses)].map(str::to_owned);
-    let mut examiner = Examiner::start(cluster, addresses, &words, LIMITS)?;
+    let mut examiner = Examiner::start(cluster, addresses, &words, LIMITS, None)?;
     let output = examiner.program.chunks.resubscribe();
     let report = tokio::select! {
         report = examiner.run_trial(trial, Duration::ZERO) => report?,

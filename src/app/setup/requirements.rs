@@ -23,6 +23,8 @@ pub struct RuntimeNeeds {
     pub links: bool,
     /// Per-server CPU limits, which only containers support.
     pub cpu_limits: bool,
+    /// A quick start: an installed PostgreSQL comes before Docker.
+    pub prefers_processes: bool,
 }
 
 /// Refuses settings with which the cluster can't run.

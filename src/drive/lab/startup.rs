@@ -74,6 +74,7 @@ impl<'a, R: Runtime> Startup<'a, R> {
         node::wait_until_ready(lab, primary, &control).await?;
         let marker = lab_identity_text(&lab.id, plan.group.as_ref().filter(|_| self.topology.groups().len() > 1));
         let mut statements = lab.passwords.set_passwords_sql()?;
+        statements.extend(self.topology.test_database.then_some(sql::application::SET_SUPERUSER_PASSWORD));
         // `lc_messages` for user sessions, where it is set.
         statements
             .extend(self.topology.settings.get(conf::LANGUAGE).map(|language| sql::set_message_language(language)));

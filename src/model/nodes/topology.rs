@@ -21,6 +21,9 @@ pub struct Topology {
     /// Which group receives another group's writes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub subscriptions: Vec<Subscription>,
+    /// Whether applications get an empty database and its superuser, instead of the lab's database.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub test_database: bool,
 }
 
 impl Topology {

@@ -71,9 +71,7 @@ impl Programs {
 
     /// Additional environment variables that the programs need.
     pub fn environment(&self) -> Vec<(&'static str, OsString)> {
-        // conda-forge's psql looks for terminal descriptions in its own directory only.
-        let terminals = ("TERMINFO_DIRS", "/etc/terminfo:/lib/terminfo:/usr/share/terminfo".into());
-        library_path_env(&self.dir).into_iter().chain([terminals]).collect()
+        program_environment(&self.dir)
     }
 
     /// The full version, "15.18".
@@ -117,6 +115,13 @@ fn programs_in(dir: &Path) -> std::result::Result<Programs, String> {
         major,
         warning: versions::check_major_with_warning(major)?,
     })
+}
+
+/// Additional environment variables that the programs in this directory need.
+pub fn program_environment(dir: &Path) -> Vec<(&'static str, OsString)> {
+    // conda-forge's psql looks for terminal descriptions in its own directory only.
+    let terminals = ("TERMINFO_DIRS", "/etc/terminfo:/lib/terminfo:/usr/share/terminfo".into());
+    library_path_env(dir).into_iter().chain([terminals]).collect()
 }
 
 /// Environment of fetched programs: the library path, if they are packages unpacked into a directory (`DIR/usr/lib/postgresql/15/bin`).
