@@ -26,6 +26,7 @@ use work::{durability_guarantee, readers};
 pub mod basics;
 pub mod commands;
 pub mod failover;
+pub mod incident;
 pub mod lab;
 pub mod lessons;
 pub mod network;
@@ -121,6 +122,9 @@ pub struct Group {
     pub reported_waiting: usize,
     /// The points of the charts.
     pub history: ChartHistory,
+    /// The lanes of the timeline.
+    #[serde(default)]
+    pub incidents: incident::IncidentLog,
 }
 
 impl Group {

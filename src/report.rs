@@ -11,6 +11,7 @@ mod junit;
 mod markdown;
 pub(crate) mod markup;
 mod sections;
+mod timeline;
 
 pub use format::{EXTENSIONS, ReportFormat, parse_path};
 

@@ -12,12 +12,12 @@ use pane::Pane;
 
 pub mod animation;
 pub mod bindings;
-mod charts;
 pub mod class;
 mod commits;
 mod comparison;
 mod detection;
 pub mod glossary;
+mod graphs;
 mod header;
 mod highlight;
 mod hints;
@@ -34,6 +34,7 @@ mod outlook;
 mod pane;
 pub mod past;
 mod plain;
+mod plot;
 pub(crate) mod prose;
 mod reads;
 mod replication;
@@ -47,6 +48,7 @@ mod startup;
 mod subscriptions;
 mod svg;
 pub mod theme;
+mod timeline;
 mod topology;
 pub mod view;
 mod watch;
@@ -170,8 +172,10 @@ fn draw_panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) {
         Panel::Writes => framed(title_with_group_name(&writes::title(model), model), writes::render),
         Panel::Reads => framed(title_with_group_name(&reads::title(model), model), reads::render),
         Panel::Compared => framed(comparison::title(model), comparison::render),
-        Panel::Latency => framed(title_with_group_name(panel.title(), model), charts::draw_latency),
-        Panel::Throughput => framed(title_with_group_name(panel.title(), model), charts::draw_throughput),
+        Panel::Timeline => framed(title_with_group_name(panel.title(), model), timeline::render),
+        Panel::Lag => framed(title_with_group_name(graphs::lag_title(view), model), graphs::draw_lag),
+        Panel::Latency => framed(title_with_group_name(panel.title(), model), graphs::draw_latency),
+        Panel::Throughput => framed(title_with_group_name(panel.title(), model), graphs::draw_throughput),
         Panel::Slots => framed(title_with_group_name(panel.title(), model), slots::render),
         Panel::Journal => framed(panel.title().to_owned(), journal::render),
     }

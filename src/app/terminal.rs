@@ -192,6 +192,7 @@ impl<R: Runtime> LiveScreen<'_, R> {
         if matches!(control, None | Some(Seek::End)) {
             recorder.flush();
         }
+        self.screen.view.keep_latest_incidents(&self.session.lab);
         let (index, source) = (&recorder.index, &recorder.file);
         let moved = match (control, self.past.take()) {
             (Some(Seek::Leave), _) => Ok(None),
@@ -233,14 +234,16 @@ impl<R: Runtime> LiveScreen<'_, R> {
     }
 }
 
-/// Shows a recording until the user quits.
+/// Shows a recording, whose last state is `end`, until the user quits.
 pub async fn show_recording(
     common: &GlobalOptions,
     source: &impl RecordingSource,
     index: &RecordingIndex,
+    end: &Lab,
     ended: &mut ShutdownSignal,
 ) -> Result<()> {
     let mut screen = Screen::enter(common)?;
+    screen.view.keep_latest_incidents(end);
     let mut playhead = Playhead::paused_at(index, source, Stamp(0)).map_err(unreadable_recording_error)?;
     playhead.apply_playback_control(Seek::Play, index, source).map_err(unreadable_recording_error)?;
     if let Some(why) = &index.damage {

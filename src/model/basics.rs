@@ -7,4 +7,5 @@ pub mod mutex;
 pub mod ranges;
 pub mod terms;
 pub mod text;
+pub mod time_axis;
 pub mod units;

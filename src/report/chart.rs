@@ -1,16 +1,20 @@
 //! A chart over the lab's life as SVG: lines with a legend and axes, and behind them the faults as bands.
 
 use crate::model::Stamp;
+use crate::model::basics::time_axis::TimeAxis;
 use crate::model::lab::fault_log::FaultSpan;
 use crate::report::markup::Markup;
 
-const WIDTH: f64 = 960.0;
+pub(super) const WIDTH: f64 = 960.0;
 const HEIGHT: f64 = 240.0;
 /// The edges of the plot within the picture.
-const LEFT: f64 = 72.0;
-const RIGHT: f64 = 948.0;
+pub(super) const LEFT: f64 = 72.0;
+pub(super) const RIGHT: f64 = 948.0;
 const TOP: f64 = 30.0;
 const BOTTOM: f64 = 212.0;
+
+/// Pixels between two ticks of a time axis, at least.
+pub(super) const TICK_PIXELS: usize = 80;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Scale {
@@ -36,8 +40,9 @@ pub(super) struct Chart {
     /// The lines; the first few have colours and dashes of their own.
     series: Vec<Series>,
     scale: Scale,
-    /// The end of the time axis, in seconds.
-    end: f64,
+    /// One column for each pixel.
+    axis: TimeAxis,
+    end: Stamp,
     /// The end of the other axis: the greatest value, rounded up to a round number.
     top: f64,
 }
@@ -52,11 +57,12 @@ impl Chart {
             }
             Scale::Log(least) => least * 10f64.powf((most / least).max(10.0).log10().ceil()),
         };
-        Self { title, series, scale, end: seconds(end).max(1.0), top }
+        let axis = TimeAxis::covering(Stamp(0), end, (RIGHT - LEFT) as usize, TICK_PIXELS);
+        Self { title, series, scale, axis, end, top }
     }
 
-    fn x_coordinate(&self, seconds: f64) -> f64 {
-        LEFT + (RIGHT - LEFT) * (seconds / self.end).clamp(0.0, 1.0)
+    fn x_coordinate(&self, at: Stamp) -> f64 {
+        (LEFT + self.axis.position(at, 10) as f64 / 10.0).clamp(LEFT, RIGHT)
     }
 
     fn y_coordinate(&self, value: f64) -> f64 {
@@ -86,14 +92,14 @@ impl Chart {
             self.draw_fault_band(page, fault);
         }
         self.draw_grid(page, format_value);
+        draw_time_axis(page, self.axis, BOTTOM);
         self.draw_series_lines(page);
         self.draw_legend(page);
         page.close().text_element("figcaption", &[], self.title).close();
     }
 
     fn draw_fault_band(&self, page: &mut Markup, fault: &FaultSpan) {
-        let (from, to) =
-            (self.x_coordinate(seconds(fault.from)), self.x_coordinate(fault.to.map_or(self.end, seconds)));
+        let (from, to) = (self.x_coordinate(fault.from), self.x_coordinate(fault.to.unwrap_or(self.end)));
         let (x, width, height) = (format!("{from:.1}"), format!("{:.1}", (to - from).max(1.5)), BOTTOM - TOP);
         page.open("rect", &[("class", &"fault"), ("x", &x), ("y", &TOP), ("width", &width), ("height", &height)]);
         page.text_element("title", &[], &fault.what).close();
@@ -110,23 +116,12 @@ impl Chart {
                 &format_value(value),
             );
         }
-        for n in 0..=6 {
-            let seconds = self.end * f64::from(n) / 6.0;
-            let (x, y) = (format!("{:.1}", self.x_coordinate(seconds)), BOTTOM + 18.0);
-            // Centred, the last one would not fit into the picture.
-            let anchor = if n == 6 { "end" } else { "middle" };
-            page.text_element(
-                "text",
-                &[("x", &x), ("y", &y), ("text-anchor", &anchor)],
-                &time_label(seconds, self.end),
-            );
-        }
     }
 
     /// A line breaks where a value is missing.
     fn draw_series_lines(&self, page: &mut Markup) {
         let coordinates = |&(at, value): &(Stamp, Option<f64>)| {
-            Some(format!("{:.1},{:.1}", self.x_coordinate(seconds(at)), self.y_coordinate(value?)))
+            Some(format!("{:.1},{:.1}", self.x_coordinate(at), self.y_coordinate(value?)))
         };
         for (n, series) in self.series.iter().enumerate() {
             for piece in series.points.split(|(_, value)| value.is_none()).filter(|piece| !piece.is_empty()) {
@@ -150,14 +145,14 @@ impl Chart {
     }
 }
 
-fn time_label(seconds: f64, axis_end_seconds: f64) -> String {
-    match axis_end_seconds {
-        0.0..20.0 => format!("{seconds:.1} s"),
-        20.0..300.0 => format!("{seconds:.0} s"),
-        _ => format!("{}:{:02} min", seconds as u64 / 60, seconds as u64 % 60),
+/// The ticks of a time axis below `y`, with the lab's clock.
+pub(super) fn draw_time_axis(page: &mut Markup, axis: TimeAxis, y: f64) {
+    page.empty_element("line", &[("class", &"grid"), ("x1", &LEFT), ("x2", &RIGHT), ("y1", &y), ("y2", &y)]);
+    for (column, at) in axis.ticks() {
+        let x = LEFT + column as f64;
+        page.empty_element("line", &[("class", &"grid"), ("x1", &x), ("x2", &x), ("y1", &y), ("y2", &(y + 5.0))]);
+        // Centred, the last one may not fit into the picture.
+        let anchor = if x > RIGHT - 20.0 { "end" } else { "middle" };
+        page.text_element("text", &[("x", &x), ("y", &(y + 18.0)), ("text-anchor", &anchor)], &at.format_elapsed());
     }
-}
-
-fn seconds(at: Stamp) -> f64 {
-    at.0 as f64 / 1e6
 }

@@ -10,6 +10,7 @@ use crate::report::Report;
 use crate::report::chart::{Chart, Scale, Series};
 use crate::report::markup::Markup;
 use crate::report::sections::{self, ReportDocument, ReportRow, ReportSection};
+use crate::report::timeline;
 
 const STYLE: &str = "
 :root { color-scheme: light dark; --ground: #fbfaf6; --text: #1d2530; --dim: #66707d; --line: #d5dae1; --good: #00755a; --warn: #965600;
@@ -30,6 +31,10 @@ figure { margin: 1em 0 } figcaption { color: var(--dim); text-align: center } sv
 .grid { stroke: var(--line) } .fault { fill: var(--fault) } .line { fill: none; stroke-width: 1.6 }
 .s0 { stroke: var(--c0) } .s1 { stroke: var(--c1); stroke-dasharray: 6 3 } .s2 { stroke: var(--c2); stroke-dasharray: 2 3 }
 .s3 { stroke: var(--c3); stroke-dasharray: 9 3 2 3 } .s4 { stroke: var(--c4) } .s5 { stroke: var(--c5); stroke-dasharray: 4 4 }
+.lane { --hue: var(--dim) } .lane.primary { --hue: var(--c1) } .lane.standby { --hue: var(--c0) } .lane.good { --hue: var(--good) }
+.lane.warn { --hue: var(--warn) } .lane.bad { --hue: var(--bad) } .lane rect { fill: var(--hue); fill-opacity: .16 } .lane text { fill: var(--hue) }
+.solid rect { fill-opacity: 1 } .solid text { fill: var(--ground); font-weight: bold } .lane path { fill: none; stroke: var(--hue); stroke-width: 1.6 }
+.bracket text { font-weight: bold }
 ";
 
 /// A cell with no more characters than this is not wrapped.
@@ -48,6 +53,7 @@ pub(crate) fn render_page(report: &Report, lab: &Lab, playback: Option<(Markup, 
         write_section_table(&mut page, section);
         if section.title == "The lab" {
             for model in lab.iter() {
+                timeline::write_incidents(&mut page, model);
                 write_charts(&mut page, model);
             }
         }
@@ -146,7 +152,7 @@ fn write_charts(page: &mut Markup, model: Model) {
     // Without standbys there is no lag to draw.
     let lags = standby_lag_series(model, &points);
     if !lags.is_empty() {
-        draw("Replication lag, bytes behind the upstream", lags, Scale::Linear, |bytes| format_bytes(bytes as u64));
+        draw("Replication lag, bytes behind the primary", lags, Scale::Linear, |bytes| format_bytes(bytes as u64));
     }
     let latencies = vec![
         build_series("median", &points, |p| p.p50_us.map(|us| us as f64 / 1e3)),
@@ -169,10 +175,10 @@ fn build_series(name: &str, points: &[&ChartPoint], value: impl Fn(&ChartPoint) 
 /// One line for each node that ever was a standby.
 fn standby_lag_series(model: Model, points: &[&ChartPoint]) -> Vec<Series> {
     let mut seen = BTreeSet::new();
-    let names = model.node_names().chain(points.iter().flat_map(|point| &point.behind).map(|(name, _)| name));
+    let names = model.node_names().chain(points.iter().flat_map(|point| &point.lags).map(|lag| &lag.standby));
     let of = |name: &NodeName| {
         build_series(name.as_str(), points, |p| {
-            p.behind.iter().find(|(n, _)| n == name).map(|(_, bytes)| *bytes as f64)
+            p.lags.iter().find(|lag| lag.standby == *name)?.bytes.map(|bytes| bytes as f64)
         })
     };
     names.filter(|name| seen.insert(*name)).map(of).filter(Series::has_values).collect()

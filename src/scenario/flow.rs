@@ -6,7 +6,7 @@ use std::ops::Range;
 use crate::model::NodeName;
 use crate::model::commands::{Command, Sql, closest_spelling};
 use crate::model::lessons::condition::Condition;
-use crate::model::lessons::script::StepKind;
+use crate::model::lessons::script::{HighlightTarget, StepKind};
 use crate::model::nodes::topology::Topology;
 use crate::scenario::spanned::{NodeRef, SpannedStep};
 use crate::scenario::steps;
@@ -52,6 +52,13 @@ impl FlowChecker<'_, '_> {
         let span = placed.span.clone();
         // A step that must be refused may be wrong.
         let may_be_wrong = placed.step.refused.is_some();
+        for target in &mut placed.step.highlights {
+            if matches!(target, HighlightTarget::Part(part) if part.yields_to_node())
+                && let Some(node) = self.run.all_nodes.iter().find(|node| node.as_str() == target.to_string())
+            {
+                *target = HighlightTarget::Node(node.clone());
+            }
+        }
         for NodeRef { node, span, part } in placed.marks.referenced_nodes(&placed.step) {
             match part {
                 _ if self.run.all_nodes.iter().any(|known| known.as_str() == node) => {}

@@ -189,6 +189,9 @@ pub const TABLE: &[KeyBinding] = &[
         .new_binding(&[C('Z')], "large type", Navigate(|_, v| v.large = !v.large))
         .help("for a projector: one sentence in large letters, and the focused panel"),
     Navigation
+        .new_binding(&[C('b')], "lag graph", Navigate(|_, v| v.focus_or_switch_lag_graph()))
+        .help("the graph of lag; again: in bytes, or as time"),
+    Navigation
         .new_binding(&[Key::Enter], "details", Navigate(open_details_or_toggle_zoom))
         .help("the exact steps behind a journal entry; elsewhere zooms"),
     Navigation

@@ -8,10 +8,14 @@ use ratatui::text::{Line, Span};
 
 use crate::model::work::readers::{ReadStats, Readers};
 use crate::model::{Model, Node, NodeName};
-use crate::ui::charts::{EIGHTHS, WINDOW_US};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
 use crate::ui::{metrics, prose, widgets};
+
+const WINDOW_US: u64 = 60_000_000;
+
+/// Bars by their height in eighths of a line.
+const EIGHTHS: [&str; 9] = [" ", "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
 
 pub(super) fn title(model: Model) -> String {
     let clients = model.readers.plan.as_ref().map_or(0, |plan| plan.clients);

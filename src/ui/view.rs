@@ -7,6 +7,7 @@ use std::fmt::Debug;
 use ratatui::buffer::Buffer;
 
 use crate::keys::{Intent, Key};
+use crate::model::incident::IncidentLog;
 use crate::model::lab::journal::Tone;
 use crate::model::lessons::condition::{Condition, Metric, QuantityValue};
 use crate::model::lessons::script::{HighlightTarget, ScreenPart, Script};
@@ -37,6 +38,10 @@ pub enum Panel {
     Rows,
     /// The results of the last `compare`.
     Compared,
+    /// The incident on a time axis.
+    Timeline,
+    /// The graph of replication lag.
+    Lag,
     /// The chart of commit latency.
     Latency,
     /// The chart of commits per second.
@@ -51,7 +56,7 @@ pub enum Panel {
 }
 
 impl Panel {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 15] = [
         Self::Cluster,
         Self::Replication,
         Self::Commits,
@@ -60,6 +65,8 @@ impl Panel {
         Self::Reads,
         Self::Rows,
         Self::Compared,
+        Self::Timeline,
+        Self::Lag,
         Self::Latency,
         Self::Throughput,
         Self::Slots,
@@ -104,11 +111,22 @@ impl Panel {
             ScreenPart::Reads => Self::Reads,
             ScreenPart::Rows => Self::Rows,
             ScreenPart::Compared => Self::Compared,
+            ScreenPart::Timeline => Self::Timeline,
+            ScreenPart::Lag => Self::Lag,
             ScreenPart::Latency => Self::Latency,
             ScreenPart::Rate => Self::Throughput,
             ScreenPart::Slots => Self::Slots,
             ScreenPart::Journal => Self::Journal,
         })
+    }
+
+    /// The lines with which the timeline or a graph shows everything, its frame included; None for other panels.
+    pub fn wanted_height(self, model: Model) -> Option<u16> {
+        match self {
+            Self::Timeline => Some(super::timeline::needed_height(model)),
+            Self::Lag | Self::Latency | Self::Throughput => Some(super::graphs::NEEDED_HEIGHT),
+            _ => None,
+        }
     }
 
     /// Its name on a tab.
@@ -133,6 +151,8 @@ impl Panel {
             Self::Reads => "Reads",
             Self::Rows => "Rows",
             Self::Compared => "Compared",
+            Self::Timeline => "Timeline",
+            Self::Lag => "Lag",
             Self::Latency => "Commit latency",
             Self::Throughput => "Throughput",
             Self::Slots => "Slots and disk",
@@ -264,6 +284,10 @@ pub struct View {
     pub toast: Option<Toast>,
     /// The moment shown, while it is in the past.
     pub past: Option<Past>,
+    /// What each group's timeline has up to the present, or to the end of the recording: in the past, a cursor moves along it.
+    pub latest_incidents: Vec<IncidentLog>,
+    /// Whether the graph shows lag as time; else in bytes.
+    pub lag_as_time: bool,
 }
 
 impl View {
@@ -327,6 +351,17 @@ impl View {
         } else {
             (other.focus, other.zoom)
         };
+    }
+
+    /// Keeps the timelines of the latest state, before an earlier one is shown.
+    pub fn keep_latest_incidents(&mut self, latest: &Lab) {
+        self.latest_incidents = latest.groups.iter().map(|group| group.incidents.clone()).collect();
+    }
+
+    /// Focuses the graph of lag; if it has the focus, switches between bytes and time.
+    pub(super) fn focus_or_switch_lag_graph(&mut self) {
+        self.lag_as_time ^= self.focus == Panel::Lag;
+        self.focus_on(Panel::Lag);
     }
 
     pub fn focus_on(&mut self, panel: Panel) {

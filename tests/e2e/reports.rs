@@ -7,7 +7,7 @@ use replab::model::lab::fault_log::FaultSpan;
 use replab::model::lab::journal::{Actor, Tone};
 use replab::model::lessons::script::{QuizQuestion, Script, Step, StepKind, StepResult};
 use replab::model::nodes::sample::LogLine;
-use replab::model::work::history::ChartPoint;
+use replab::model::work::history::{ChartPoint, StandbyLag};
 use replab::model::work::verdict::{Verdict, Verification};
 use replab::model::{Lab, LogEntry, Stamp};
 use replab::report::chaos::{ActionReport, ChaosReport, RoundReport};
@@ -50,7 +50,9 @@ fn model(text: &str) -> Lab {
             p50_us: stopped.is_none().then_some(900),
             p99_us: stopped.is_none().then_some(2_000 * n),
             oldest_us: 0,
-            behind: vec![(crate::support::models::name("s1"), 512 * n), (crate::support::models::name("s2"), 0)],
+            lags: [("s1", 512 * n), ("s2", 0)]
+                .map(|(name, bytes)| StandbyLag { standby: name.parse().unwrap(), bytes: Some(bytes), us: None })
+                .into(),
             stale: Some(n as f64 * 3.0),
         });
     }

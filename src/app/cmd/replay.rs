@@ -49,7 +49,7 @@ pub async fn run(common: &GlobalOptions, mut recording: Option<String>, mode: &R
     if mode.headless {
         return replay_as_text(&bytes, &index, mode);
     }
-    terminal::show_recording(common, &bytes, &index, &mut ended).await?;
+    terminal::show_recording(common, &bytes, &index, &end, &mut ended).await?;
     Ok(exit::OK)
 }
 

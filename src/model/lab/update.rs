@@ -6,16 +6,19 @@ use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::{Effect, Milestone, Msg, OpOutcome, OpOutput};
 use crate::model::lab::{fault_log, initial_state, observations, routing, wording};
 use crate::model::lessons::playing;
-use crate::model::nodes::sample::Observation;
+use crate::model::nodes::sample::{NodeObservation, Observation};
 use crate::model::nodes::{disk, watch};
 use crate::model::primaries::subscription_status;
 use crate::model::work::{client_limit, comparison, read_routing, write_results};
-use crate::model::{Lab, ModelMut, Stamp};
+use crate::model::{Lab, ModelMut, Stamp, incident};
 
 /// Applies what happened at `at`, and returns the work that follows.
 pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
     lab.shared.now = lab.shared.now.max(at);
     let writes = matches!(msg, Msg::Tried(_) | Msg::Wrote(_) | Msg::Of(..));
+    // What these frequent messages change, the next tick adds to the timeline.
+    let is_sample = matches!(msg, Msg::Observed(Observation::Node(_, NodeObservation::Sample(_))));
+    let is_frequent = writes || is_sample || matches!(msg, Msg::Pulse(_) | Msg::Reads(_));
     let mut effects = match msg {
         Msg::Open(opening) => initial_state::start_bring_up(lab, *opening),
         Msg::Command(command, origin) => on_command(lab, command, origin),
@@ -63,6 +66,9 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
     }
     lab.close_dead_sessions();
     effects.extend(lab.for_each_group(requests::resume_deferred));
+    if !is_frequent {
+        (0..lab.group_count()).for_each(|group| incident::record_changes(&mut lab.nth_mut(group)));
+    }
     effects.extend(playing::advance_lesson(lab));
     lab.for_each_group(|model| {
         fault_log::record_faults(model);

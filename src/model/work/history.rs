@@ -1,16 +1,34 @@
-//! The charts' data: one point about every 250 ms. The last ten minutes in full, for the screen; and
+//! The charts' data: one point about every 250 ms. The last minute in full, for the screen; and
 //! the lab's whole run for reports, downsampled as it grows, so that its size is bounded.
 
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::replication::status::{LinkStatus, StandbyStatus};
 use crate::model::{NodeName, Stamp};
 
-/// Ten minutes at four points a second.
-const RECENT_POINTS: usize = 2_400;
+/// A minute at four points a second, and the few seconds by which a time axis may be longer.
+const RECENT_POINTS: usize = 270;
 /// At this many points the whole run is downsampled by two; must be even.
 const MAX_RUN_POINTS: usize = 1_200;
+
+/// How far a standby's replay is behind the primary. None is a gap in the graph: the standby is disconnected, or the value unknown.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StandbyLag {
+    pub standby: NodeName,
+    pub bytes: Option<u64>,
+    /// In microseconds.
+    pub us: Option<u64>,
+}
+
+impl From<StandbyStatus> for StandbyLag {
+    fn from(status: StandbyStatus) -> Self {
+        let is_listed = matches!(status.link, LinkStatus::Connected(_) | LinkStatus::LastKnown { .. });
+        let (bytes, us) = if is_listed { (status.behind, status.lag_us) } else { (None, None) };
+        Self { standby: status.name, bytes, us: us.and_then(|us| u64::try_from(us).ok()) }
+    }
+}
 
 /// One moment of the charts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -23,8 +41,8 @@ pub struct ChartPoint {
     pub p99_us: Option<u64>,
     /// Age of the oldest write in progress, in microseconds.
     pub oldest_us: u64,
-    /// Bytes that each connected standby is behind.
-    pub behind: Vec<(NodeName, u64)>,
+    /// One for each standby, in the order of the nodes.
+    pub lags: Vec<StandbyLag>,
     /// Percentage of stale reads, if clients read.
     pub stale: Option<f64>,
 }
@@ -38,10 +56,10 @@ impl ChartPoint {
         self.p99_us = self.p99_us.max(other.p99_us);
         self.oldest_us = self.oldest_us.max(other.oldest_us);
         self.stale = [self.stale, other.stale].into_iter().flatten().reduce(f64::max);
-        for (name, bytes) in &other.behind {
-            match self.behind.iter_mut().find(|(known, _)| known == name) {
-                Some((_, most)) => *most = (*most).max(*bytes),
-                None => self.behind.push((name.clone(), *bytes)),
+        for lag in &other.lags {
+            match self.lags.iter_mut().find(|known| known.standby == lag.standby) {
+                Some(most) => (most.bytes, most.us) = (most.bytes.max(lag.bytes), most.us.max(lag.us)),
+                None => self.lags.push(lag.clone()),
             }
         }
         self
@@ -69,9 +87,9 @@ impl ChartHistory {
         self.last.push_back(point);
     }
 
-    /// The last `n` points, oldest first.
-    pub fn last_points(&self, n: usize) -> impl ExactSizeIterator<Item = &ChartPoint> {
-        self.last.range(self.last.len().saturating_sub(n)..)
+    /// The points of about the last minute, oldest first.
+    pub fn recent_points(&self) -> impl Iterator<Item = &ChartPoint> {
+        self.last.iter()
     }
 
     /// The lab's whole run, oldest first, in at most 1,200 points.
@@ -108,7 +126,7 @@ mod tests {
             p50_us: None,
             p99_us: Some(lag),
             oldest_us: 0,
-            behind: vec![("s1".parse().unwrap(), lag)],
+            lags: vec![StandbyLag { standby: "s1".parse().unwrap(), bytes: Some(lag), us: None }],
             stale: None,
         }
     }
@@ -125,7 +143,7 @@ mod tests {
             prop_assert!(whole.len() <= MAX_RUN_POINTS && (count < MAX_RUN_POINTS as u64) <= (whole.len() as u64 == count));
             prop_assert_eq!(whole[0].at, Stamp(0));
             prop_assert!(whole.is_sorted_by_key(|p| p.at));
-            prop_assert_eq!(whole.iter().filter(|p| p.behind[0].1 == 9_999 && p.p99_us == Some(9_999)).count(), 1);
+            prop_assert_eq!(whole.iter().filter(|p| p.lags[0].bytes == Some(9_999) && p.p99_us == Some(9_999)).count(), 1);
         }
     }
 

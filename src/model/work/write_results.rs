@@ -2,7 +2,7 @@
 
 use crate::model::lab::messages::{Effect, WriterPulse};
 use crate::model::nodes::sample::Role;
-use crate::model::work::history::ChartPoint;
+use crate::model::work::history::{ChartPoint, StandbyLag};
 use crate::model::work::ledger::{Ack, IdRange};
 use crate::model::{Lsn, Model, ModelMut, Node};
 
@@ -18,6 +18,7 @@ pub fn on_attempts(model: &mut ModelMut, ranges: &[IdRange]) -> Vec<Effect> {
 /// Adds answers to the ledger.
 pub fn on_acks(model: &mut ModelMut, answers: &[(IdRange, Ack)]) -> Vec<Effect> {
     model.ledger.record_acks(answers);
+    model.group.incidents.record_answers(model.shared.now, answers, model.group.writer.plan.target.as_ref());
     for (writes, ack) in answers {
         model.group.writer.log.record(model.shared.now, *writes, Some(*ack));
     }
@@ -30,14 +31,14 @@ pub fn on_acks(model: &mut ModelMut, answers: &[(IdRange, Ack)]) -> Vec<Effect> 
 /// Records the writer's metrics, and adds a point to the charts.
 pub fn record_writer_metrics(model: &mut ModelMut, pulse: WriterPulse) -> Vec<Effect> {
     let seconds = pulse.interval_us as f64 / 1e6;
-    let behind = model.view().replication_status().into_iter().filter_map(|r| Some((r.name, r.behind?))).collect();
+    let lags = model.view().lags().into_iter().map(StandbyLag::from).collect();
     model.group.history.push(ChartPoint {
         at: model.shared.now,
         commits_per_s: if seconds > 0.0 { pulse.commits as f64 / seconds } else { 0.0 },
         p50_us: pulse.p50_us,
         p99_us: pulse.p99_us,
         oldest_us: pulse.waiting.iter().map(|w| w.age_us).max().unwrap_or(0),
-        behind,
+        lags,
         stale: model.group.readers.current_stale_percent(),
     });
     model.writer.pulse_at = model.shared.now;

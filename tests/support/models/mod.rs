@@ -16,7 +16,7 @@ use replab::model::nodes::sample::{
 };
 use replab::model::nodes::topology::Topology;
 use replab::model::replication::sync_rule::SyncRule;
-use replab::model::work::history::{ChartHistory, ChartPoint};
+use replab::model::work::history::{ChartHistory, ChartPoint, StandbyLag};
 use replab::model::work::ledger::{Ack, IdRange, Ledger, WriteIds};
 use replab::model::work::verdict::{NodeTally, SplitBrainSide, Verification};
 use replab::model::{ExactStep, Group, Lab, LabStage, LogEntry, Lsn, Node, NodeName, Op, Stamp};
@@ -255,6 +255,8 @@ fn history(model: &mut Lab, stop: f64, waits: bool) {
         let ago = 60.0 - f64::from(i) * 0.25;
         let wave = (f64::from(i) / 9.0).sin();
         let stopped = ago < stop;
+        let lag = |standby, bytes: f64| StandbyLag { standby: name(standby), bytes: Some(bytes as u64), us: Some(900) };
+        let lags = [lag("s1", 1_400.0 + 300.0 * wave), lag("s2", 9_200.0 + 4_000.0 * wave)];
         model.groups[0].history.push(ChartPoint {
             at: Stamp(model.shared.now.0 - (ago * 1e6) as u64),
             commits_per_s: if stopped { 0.0 } else { 1_150.0 + 140.0 * wave },
@@ -265,7 +267,7 @@ fn history(model: &mut Lab, stop: f64, waits: bool) {
                 (true, true) => ((stop - ago) * 1e6) as u64,
                 (true, false) => 0,
             },
-            behind: Vec::new(),
+            lags: lags.to_vec(),
             stale: None,
         });
     }

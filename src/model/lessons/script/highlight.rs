@@ -23,6 +23,8 @@ pub enum ScreenPart {
     Reads,
     Rows,
     Compared,
+    Timeline,
+    Lag,
     Latency,
     Rate,
     Slots,
@@ -30,7 +32,7 @@ pub enum ScreenPart {
 }
 
 /// The keyword of each part in lesson files.
-pub const SCREEN_PARTS: [(&str, ScreenPart); 12] = [
+pub const SCREEN_PARTS: [(&str, ScreenPart); 14] = [
     ("cluster", ScreenPart::Cluster),
     ("replication", ScreenPart::Replication),
     ("waiting", ScreenPart::Waiting),
@@ -39,11 +41,22 @@ pub const SCREEN_PARTS: [(&str, ScreenPart); 12] = [
     ("reads", ScreenPart::Reads),
     ("rows", ScreenPart::Rows),
     ("compared", ScreenPart::Compared),
+    ("timeline", ScreenPart::Timeline),
+    ("lag", ScreenPart::Lag),
     ("latency", ScreenPart::Latency),
     ("rate", ScreenPart::Rate),
     ("slots", ScreenPart::Slots),
     ("journal", ScreenPart::Journal),
 ];
+
+impl ScreenPart {
+    /// Whether a node that has its keyword as a name is meant instead. That is so for keywords that lessons once could use for nodes.
+    pub fn yields_to_node(self) -> bool {
+        use ScreenPart as P;
+        let tables = [P::Replication, P::Waiting, P::Rule, P::Writes, P::Reads, P::Compared, P::Slots, P::Journal];
+        !tables.contains(&self) && ![P::Cluster, P::Latency, P::Rate].contains(&self)
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]

@@ -1,0 +1,334 @@
+//! What happened to a group over time: the data of the timeline. It is derived from the other messages, and its size is bounded.
+//!
+//! `lanes` has the states of nodes and clients, `acks` the time of each acknowledgement, and `diagram` puts an incident on an axis.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::work::ledger::{Ack, IdRange, WriteIds, ids_difference, ids_intersection, ids_union};
+use crate::model::work::verdict::Verification;
+use crate::model::{LabStage, Model, ModelMut, NodeName, Stamp};
+use acks::{AckLog, AckPeriod};
+use lanes::{Lane, LaneOwner, LaneState, SpanDetail};
+
+pub mod acks;
+pub mod diagram;
+pub mod lanes;
+
+/// Of incidents, outages and losses, so many are kept.
+const MAX_KEPT: usize = 128;
+/// Beyond this many lanes, those of removed nodes are dropped.
+const MAX_LANES: usize = 48;
+
+/// A change begins a new incident after so long without one: if all was healthy, and if not.
+const HEALTHY_GAP_MS: u64 = 5_000;
+const UNHEALTHY_GAP_MS: u64 = 300_000;
+const MAX_INCIDENT_MS: u64 = 900_000;
+
+/// Without an acknowledgement for this long, the writer's last report decides the clients' state. It comes every 250 ms.
+const QUIET_MS: u64 = 300;
+/// A shorter outage on one server is a single failed write among others.
+const MIN_OUTAGE_MS: u64 = 100;
+
+/// Changes that follow each other closely: from the first fault until all is healthy again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Incident {
+    /// The first change.
+    pub from: Stamp,
+    /// The last change so far.
+    pub to: Stamp,
+    /// When the cluster was built.
+    run_start: Stamp,
+    /// When `reset` removed it.
+    run_end: Option<Stamp>,
+    /// When the last `verify` of this cluster read the primary.
+    verified_at: Option<Stamp>,
+}
+
+/// The time from a failure to the next acknowledged write: the recovery time (RTO).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outage {
+    pub from: Stamp,
+    pub to: Stamp,
+}
+
+/// Acknowledged writes that `verify` found missing. The length of their period is the recovery point (RPO).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Loss {
+    pub period: AckPeriod,
+    /// Whether only `server` has them, one side of a split brain. Otherwise `server` is the primary, and lacks them.
+    pub is_one_sided: bool,
+    pub server: NodeName,
+}
+
+/// The history of a group's nodes and clients. It continues across `reset`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IncidentLog {
+    /// In the order in which they are drawn.
+    pub lanes: Vec<Lane>,
+    /// Oldest first, like the next two.
+    pub incidents: Vec<Incident>,
+    pub outages: Vec<Outage>,
+    pub losses: Vec<Loss>,
+    /// The log is complete up to this moment.
+    pub now: Stamp,
+    /// When the present cluster was built; None during a reset.
+    run_start: Option<Stamp>,
+    acks: AckLog,
+    /// Whether a write has failed or stayed unanswered since the last acknowledgement.
+    has_failed: bool,
+    is_healthy: bool,
+    /// The time and the number of sides of the verification that `losses` shows.
+    verified: Option<(Stamp, usize)>,
+    /// The time of the last rejoin that a lane shows.
+    rejoined_at: Stamp,
+}
+
+/// Brings the log up to date with the model.
+pub(in crate::model) fn record_changes(model: &mut ModelMut) {
+    if model.shared.stage != LabStage::Live {
+        return;
+    }
+    let mut log = std::mem::take(&mut model.incidents);
+    log.now = model.shared.now;
+    if model.shared.is_resetting() {
+        log.end_run();
+    } else {
+        log.run_start.get_or_insert(log.now);
+        log.follow_nodes(model.view());
+        log.follow_clients(model.view());
+        log.record_rejoin(model.view());
+        log.record_handover(model.view());
+        log.record_losses(model.view());
+        let primaries = log.lanes.iter().filter(|lane| lane.state() == LaneState::Primary).count();
+        log.is_healthy = primaries < 2 && log.lanes.iter().all(|lane| lane.state().is_healthy());
+    }
+    model.incidents = log;
+}
+
+impl IncidentLog {
+    /// The index of an owner's lane, which is added if necessary.
+    fn lane_index(&mut self, is_owner: impl Fn(&LaneOwner) -> bool, owner: impl FnOnce() -> LaneOwner) -> usize {
+        if let Some(found) = self.lanes.iter().position(|lane| is_owner(&lane.owner)) {
+            return found;
+        }
+        if self.lanes.len() >= MAX_LANES {
+            self.lanes.retain(|lane| lane.state() != LaneState::Absent);
+        }
+        let owner = owner();
+        let nodes = self.lanes.iter().take_while(|lane| matches!(lane.owner, LaneOwner::Node(_))).count();
+        let at = if matches!(owner, LaneOwner::Node(_)) { nodes } else { self.lanes.len() };
+        self.lanes.insert(at, Lane { owner, spans: Vec::new() });
+        at
+    }
+
+    fn clients(&mut self) -> &mut Lane {
+        let at = self.lane_index(|owner| *owner == LaneOwner::Clients, || LaneOwner::Clients);
+        &mut self.lanes[at]
+    }
+
+    fn end_run(&mut self) {
+        if self.run_start.take().is_none() {
+            return;
+        }
+        for lane in &mut self.lanes {
+            lane.enter(self.now, LaneState::Absent, None);
+        }
+        for incident in &mut self.incidents {
+            incident.run_end.get_or_insert(self.now);
+        }
+        (self.acks, self.has_failed) = (AckLog::default(), false);
+    }
+
+    /// Adds a change that began at `from` to the current incident, or begins a new one.
+    fn record_change(&mut self, from: Stamp) {
+        let (now, gap_ms) = (self.now, if self.is_healthy { HEALTHY_GAP_MS } else { UNHEALTHY_GAP_MS });
+        let continues = |last: &&mut Incident| {
+            last.run_end.is_none() && now.ms_since(last.to) < gap_ms && now.ms_since(last.from) < MAX_INCIDENT_MS
+        };
+        if let Some(last) = self.incidents.last_mut().filter(continues) {
+            last.to = now;
+        } else {
+            let run_start = self.run_start.unwrap_or(now);
+            let incident = Incident { from: from.min(now), to: now, run_start, run_end: None, verified_at: None };
+            push_bounded(&mut self.incidents, incident);
+        }
+    }
+
+    fn follow_nodes(&mut self, model: Model) {
+        let mut changed = false;
+        for (n, node) in model.nodes.iter().enumerate() {
+            let is_its = |owner: &LaneOwner| matches!(owner, LaneOwner::Node(name) if *name == node.name);
+            let is_in_order = self.lanes.get(n).is_some_and(|lane| is_its(&lane.owner));
+            let at = if is_in_order { n } else { self.lane_index(is_its, || LaneOwner::Node(node.name.clone())) };
+            let lane = &mut self.lanes[at];
+            let was_absent = lane.state() == LaneState::Absent;
+            // That a cluster is built is no incident.
+            changed |= lane.follow_node(model, node).is_some() && !(was_absent && lane.state().is_healthy());
+        }
+        if self.lanes.len() > model.nodes.len() + 1 {
+            for lane in &mut self.lanes {
+                if matches!(&lane.owner, LaneOwner::Node(name) if model.node(name).is_none()) {
+                    changed |= lane.enter(self.now, LaneState::Absent, None).is_some();
+                }
+            }
+        }
+        if changed {
+            self.record_change(self.now);
+        }
+    }
+
+    /// Finds out why no write is acknowledged, if none is.
+    fn follow_clients(&mut self, model: Model) {
+        let (writer, last_ack) = (&model.writer, self.acks.last_at());
+        let exist = writer.plan.clients > 0 && writer.away.is_none();
+        let are_active = exist && !writer.plan.paused && !writer.plan.held;
+        let is_quiet = last_ack.is_none_or(|at| self.now.ms_since(at) >= QUIET_MS);
+        let is_refused = writer.pulse.connected == 0 && writer.pulse.last_error.is_some();
+        let state = if are_active && model.write_target_node().is_some_and(crate::model::Node::is_down) {
+            LaneState::Failing
+        } else if !is_quiet {
+            return;
+        } else if exist && !writer.pulse.waiting.is_empty() && model.has_blocked_commits() {
+            LaneState::Blocked
+        } else if !are_active {
+            if exist { LaneState::Paused } else { LaneState::Absent }
+        } else if self.has_failed || is_refused {
+            LaneState::Failing
+        } else {
+            return;
+        };
+        // The time of acknowledged writes ends with the last of them.
+        let was_acknowledged = self.clients().state() == LaneState::Acknowledged;
+        let from = last_ack.filter(|_| was_acknowledged).map_or(self.now, |at| Stamp(at.0.saturating_add(1)));
+        self.enter_client_state(from, state, None);
+    }
+
+    fn enter_client_state(&mut self, from: Stamp, state: LaneState, server: Option<&NodeName>) {
+        let lane = self.clients();
+        let is_notable = lane.state().is_outage() || state.is_outage();
+        let has_begun = lane.state() != LaneState::Absent;
+        if let Some(from) = lane.enter(from, state, server)
+            && (is_notable || (has_begun && !self.is_healthy))
+        {
+            self.record_change(from);
+        }
+    }
+
+    /// Records the writer's answers from `server`.
+    pub(in crate::model) fn record_answers(
+        &mut self,
+        now: Stamp,
+        answers: &[(IdRange, Ack)],
+        server: Option<&NodeName>,
+    ) {
+        if self.run_start.is_none() || answers.is_empty() {
+            return;
+        }
+        self.now = now;
+        let is_acked = |(_, ack): &&(IdRange, Ack)| matches!(ack, Ack::Acked | Ack::AckedWithWarning);
+        self.has_failed = !answers.iter().any(|answer| is_acked(&answer));
+        if self.has_failed {
+            return;
+        }
+        let (lanes, writes) = (&self.lanes, answers.iter().filter(is_acked).map(|(range, _)| *range));
+        self.acks.record(now, writes, || {
+            let starts = lanes.iter().flat_map(|lane| &lane.spans).map(|span| span.from);
+            starts.filter(|from| Some(*from) >= self.run_start).collect()
+        });
+        self.end_outage(server);
+        self.enter_client_state(now, LaneState::Acknowledged, server);
+    }
+
+    /// An outage is a recovery if writes failed, or another server acknowledges them now. Else commits only waited for a standby.
+    fn end_outage(&mut self, server: Option<&NodeName>) {
+        let (now, spans) = (self.now, &mut self.clients().spans);
+        let first = spans.iter().rposition(|span| !span.state.is_outage()).map_or(0, |before| before + 1);
+        let (before, outage) = spans.split_at(first);
+        let Some((before, start)) = before.last().filter(|s| s.state == LaneState::Acknowledged).zip(outage.first())
+        else {
+            return;
+        };
+        let (from, has_moved) = (start.from, before.peer.as_ref() != server);
+        if !has_moved && now.ms_since(from) < MIN_OUTAGE_MS {
+            spans.truncate(first);
+        } else if has_moved || outage.iter().any(|span| span.state == LaneState::Failing) {
+            push_bounded(&mut self.outages, Outage { from, to: now });
+        }
+    }
+
+    /// A failover or switchover has its own measurement, which the journal and the lessons show: that one counts.
+    fn record_handover(&mut self, model: Model) {
+        let measured = model.handovers.last().filter(|handover| !handover.idle);
+        let Some(outage) = measured.and_then(|h| Some(Outage { from: h.started_at, to: h.acked? })) else { return };
+        if !self.outages.iter().rev().any(|known| *known == outage) {
+            self.outages.retain(|known| known.to <= outage.from || known.from >= outage.to);
+            push_bounded(&mut self.outages, outage);
+        }
+    }
+
+    fn record_rejoin(&mut self, model: Model) {
+        let Some((at, node, how)) = model.rejoins.last().filter(|(at, ..)| *at > self.rejoined_at) else { return };
+        let lane = self.lanes.iter_mut().find(|lane| matches!(&lane.owner, LaneOwner::Node(name) if name == node));
+        if let Some(span) = lane.and_then(|lane| lane.spans.last_mut()).filter(|s| s.state == LaneState::Standby) {
+            (span.detail, self.rejoined_at) = (SpanDetail::Rejoined(how.method), *at);
+        }
+    }
+
+    /// Places the losses of a new verification in time. They replace those of the last one.
+    fn record_losses(&mut self, model: Model) {
+        let Some(read) = model.verification.as_ref().filter(|read| read.evaluated) else { return };
+        let (key, run_start) = (Some((read.at, read.sides.len())), self.run_start.unwrap_or(self.now));
+        if std::mem::replace(&mut self.verified, key) == key {
+            return;
+        }
+        let mut found = Vec::new();
+        for (server, is_one_sided, ids) in missing_writes(model, read) {
+            let periods = self.acks.periods_of(&ids).into_iter();
+            found.extend(periods.map(|period| Loss { period, is_one_sided, server: server.clone() }));
+        }
+        found.sort_by_key(|loss| loss.period.from);
+        let is_known = |from: &Stamp| self.losses.iter().any(|old| old.period.to >= *from);
+        let newly_found = found.iter().map(|loss| loss.period.from).find(|from| !is_known(from));
+        self.losses.retain(|loss| loss.period.from < run_start);
+        for loss in found {
+            push_bounded(&mut self.losses, loss);
+        }
+        if let Some(from) = newly_found {
+            self.extend_incident_back_to(from);
+        }
+        for incident in self.incidents.iter_mut().filter(|incident| incident.run_end.is_none()) {
+            incident.verified_at = Some(read.at);
+        }
+    }
+
+    /// Makes one incident of all that followed the start of a loss, so that the diagram shows the loss with its cause.
+    fn extend_incident_back_to(&mut self, from: Stamp) {
+        if self.incidents.last().is_none_or(|last| last.to < from) {
+            self.record_change(from);
+        }
+        let first = self.incidents.partition_point(|incident| incident.to < from);
+        let Some((start, end)) = self.incidents.get(first).zip(self.incidents.last()) else { return };
+        let whole = Incident { from: from.min(start.from), ..*end };
+        self.incidents.truncate(first);
+        self.incidents.push(whole);
+    }
+}
+
+/// The acknowledged writes that only one side of a split brain has, and the others that the primary lacks; each set with its server.
+fn missing_writes<'a>(model: Model, read: &'a Verification) -> Vec<(&'a NodeName, bool, WriteIds)> {
+    let (acked, mut lost) = (ids_union(&model.ledger.acked, &model.ledger.warned), read.lost_ids.clone());
+    let mut sets = Vec::new();
+    for (name, side) in &read.sides {
+        lost = ids_difference(&lost, &side.only);
+        sets.push((name, true, ids_intersection(&side.only, &acked)));
+    }
+    sets.extend(read.primary.as_ref().map(|primary| (primary, false, lost)));
+    sets
+}
+
+fn push_bounded<T>(all: &mut Vec<T>, one: T) {
+    if all.len() == MAX_KEPT {
+        all.remove(0);
+    }
+    all.push(one);
+}

@@ -1,0 +1,329 @@
+//! An incident on a time axis: bars and brackets with their columns and labels. The screen and the HTML report draw the same diagram.
+
+use std::ops::Range;
+
+use crate::model::basics::text::{count_with_noun, format_micros, singular_or_plural};
+use crate::model::basics::time_axis::TimeAxis;
+use crate::model::failover::lineage::RejoinedBy;
+use crate::model::incident::lanes::{Lane, LaneOwner, LaneSpan, LaneState, SpanDetail};
+use crate::model::incident::{Incident, IncidentLog, Loss};
+use crate::model::{NodeName, Stamp};
+
+/// The time shown before an incident and after it, at least.
+const BEFORE_US: u64 = 1_000_000;
+const AFTER_US: u64 = 1_500_000;
+/// The time shown while there is no incident.
+const CALM_US: u64 = 60_000_000;
+/// Time travel shows an incident from so long before it.
+const APPROACH_MS: u64 = 5_000;
+/// The lab learns of a stop a little late, so two primaries may seem to overlap for this long in a switchover.
+const MIN_OVERLAP_MS: u64 = 300;
+
+/// A span on the axis.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Bar {
+    /// Never empty.
+    pub columns: Range<usize>,
+    pub span: LaneSpan,
+    pub to: Stamp,
+    /// Whether it began before the axis.
+    pub is_clipped: bool,
+}
+
+/// The bars of a lane, from left to right.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LaneRow<'a> {
+    pub owner: &'a LaneOwner,
+    pub bars: Vec<Bar>,
+}
+
+/// What a bracket measures, the most important first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum BracketKind {
+    Loss,
+    SplitBrain,
+    Outage,
+    /// A moment: `verify` found nothing lost by this promotion.
+    NoLoss,
+    /// A moment: a WAL timeline began.
+    Fork,
+}
+
+/// A length or a moment below the lanes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Bracket {
+    pub kind: BracketKind,
+    /// Never empty.
+    pub columns: Range<usize>,
+    /// A long label and a short one.
+    pub labels: [String; 2],
+}
+
+/// The timeline of one incident.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Diagram<'a> {
+    pub axis: TimeAxis,
+    /// The lanes that have something to show.
+    pub rows: Vec<LaneRow<'a>>,
+    /// By kind, and the latest first.
+    pub brackets: Vec<Bracket>,
+    /// The incident's last change, if the present is beyond the axis.
+    pub unchanged_since: Option<Stamp>,
+}
+
+impl IncidentLog {
+    /// The incident that belongs to a moment: the latest one of its cluster, or else the next.
+    pub fn incident_at(&self, at: Stamp) -> Option<&Incident> {
+        let of_run = || self.incidents.iter().filter(|i| i.run_start <= at && i.run_end.is_none_or(|end| at <= end));
+        of_run().rfind(|incident| incident.from <= at.plus_ms(APPROACH_MS)).or_else(|| of_run().next())
+    }
+
+    /// The diagram of an incident, or of the last minute. The axis includes `cursor`; see [`TimeAxis::covering`] for the sizes.
+    pub fn diagram(
+        &self,
+        incident: Option<&Incident>,
+        cursor: Option<Stamp>,
+        columns: usize,
+        min_tick_columns: usize,
+    ) -> Diagram<'_> {
+        let wanted = incident.map_or_else(|| self.calm_period(cursor), |incident| self.period_around(incident));
+        let (from, to) = cursor.map_or((wanted.start, wanted.end), |at| (wanted.start.min(at), wanted.end.max(at)));
+        let axis = TimeAxis::covering(from, to, columns, min_tick_columns);
+        let run = incident.map_or(Stamp(0)..self.now, |i| i.run_start..i.run_end.unwrap_or(self.now));
+        // The current span may have begun a moment after `now`: see `Lane::enter`.
+        let shown = axis.period().start.max(run.start)..axis.period().end.min(run.end.plus_ms(1));
+        let row = |lane| self.row(lane, axis, &shown, run.end);
+        let rows: Vec<LaneRow> = self.lanes.iter().map(row).filter(|row| !row.bars.is_empty()).collect();
+        let brackets = self.brackets(&rows, incident, axis, &shown);
+        let is_last = |incident: &&Incident| self.incidents.last() == Some(incident) && incident.run_end.is_none();
+        let unchanged_since = incident.filter(is_last).filter(|_| self.now >= axis.period().end).map(|i| i.to);
+        Diagram { axis, rows, brackets, unchanged_since }
+    }
+
+    fn calm_period(&self, cursor: Option<Stamp>) -> Range<Stamp> {
+        let to = cursor.unwrap_or(self.now);
+        let start = self.run_start.filter(|start| *start <= to).unwrap_or_default();
+        let from = start.max(Stamp(to.0.saturating_sub(CALM_US)));
+        from..to.max(from.plus_ms(CALM_US / 4_000))
+    }
+
+    /// An outage that lasts keeps the incident growing. The time after it has room for the last labels.
+    fn period_around(&self, incident: &Incident) -> Range<Stamp> {
+        let is_current = self.incidents.last() == Some(incident) && incident.run_end.is_none();
+        let lasts = is_current && self.lanes.iter().any(|lane| lane.state().is_outage());
+        let to = if lasts { self.now } else { incident.to };
+        let length_us = to.us_since(incident.from);
+        let (before, after) = ((length_us / 4).max(BEFORE_US), (length_us / 3).max(AFTER_US));
+        Stamp(incident.from.0.saturating_sub(before))..Stamp(to.0.saturating_add(after))
+    }
+
+    /// A span gets a column even if it is shorter, unless another short one has taken that.
+    fn row<'a>(&self, lane: &'a Lane, axis: TimeAxis, shown: &Range<Stamp>, end: Stamp) -> LaneRow<'a> {
+        let first = lane.spans.partition_point(|span| span.from <= shown.start).saturating_sub(1);
+        let mut pieces = Vec::new();
+        for (n, span) in lane.spans.iter().enumerate().skip(first).take_while(|(_, span)| span.from < shown.end) {
+            self.split_at_losses(span, lane.spans.get(n + 1).map_or(end.max(span.from), |next| next.from), &mut pieces);
+        }
+        let (mut bars, mut free) = (Vec::new(), 0);
+        for (span, to) in pieces {
+            let is_clipped = span.from < shown.start;
+            if span.state == LaneState::Absent || span.from >= shown.end || (is_clipped && to <= shown.start) {
+                continue;
+            }
+            let start = axis.clamped_column(span.from.max(shown.start));
+            let columns = start.max(free)..axis.clamped_column(to).max(start + 1).min(axis.columns());
+            if !columns.is_empty() {
+                free = columns.end;
+                bars.push(Bar { columns, span, to, is_clipped });
+            }
+        }
+        LaneRow { owner: &lane.owner, bars }
+    }
+
+    /// Adds a span with its end to `pieces`; of acknowledged writes, the missing ones as spans of their own.
+    fn split_at_losses(&self, span: &LaneSpan, to: Stamp, pieces: &mut Vec<(LaneSpan, Stamp)>) {
+        let mut from = span.from;
+        for loss in self.losses.iter().filter(|_| span.state == LaneState::Acknowledged) {
+            let (start, end) = (loss.period.from.max(from), Stamp(loss.period.to.0.saturating_add(1)).min(to));
+            if start >= end {
+                continue;
+            }
+            pieces.extend((from < start).then(|| (LaneSpan { from, ..span.clone() }, start)));
+            let state = if loss.is_one_sided { LaneState::OneSided } else { LaneState::Lost };
+            let is_whole = start == loss.period.from && end >= loss.period.to;
+            let detail = if is_whole { SpanDetail::Writes(loss.period.writes) } else { SpanDetail::None };
+            pieces.push((LaneSpan { from: start, state, peer: Some(loss.server.clone()), detail }, end));
+            from = end;
+        }
+        pieces.extend((from < to || from == span.from).then(|| (LaneSpan { from, ..span.clone() }, to)));
+    }
+
+    fn brackets(
+        &self,
+        rows: &[LaneRow],
+        incident: Option<&Incident>,
+        axis: TimeAxis,
+        shown: &Range<Stamp>,
+    ) -> Vec<Bracket> {
+        let mut all = Vec::new();
+        let mut add = |kind, from: Stamp, to: Stamp, labels: &dyn Fn() -> [String; 2]| {
+            if to >= shown.start && from < shown.end {
+                let start = axis.clamped_column(from);
+                all.push(Bracket { kind, columns: start..axis.clamped_column(to).max(start + 1), labels: labels() });
+            }
+        };
+        for loss in &self.losses {
+            add(BracketKind::Loss, loss.period.from, loss.period.to, &|| loss_labels(loss));
+        }
+        for outage in &self.outages {
+            add(BracketKind::Outage, outage.from, outage.to, &|| {
+                let length = format_micros(outage.to.us_since(outage.from));
+                [format!("RTO {length} without writes"), format!("RTO {length}")]
+            });
+        }
+        let mut primaries: Vec<(&str, &Bar)> = Vec::new();
+        for row in rows {
+            let bars = row.bars.iter().filter(|bar| bar.span.state == LaneState::Primary);
+            primaries.extend(bars.map(|bar| (row.owner.name(), bar)));
+        }
+        primaries.sort_by_key(|(_, bar)| bar.span.from);
+        for (n, (name, bar)) in primaries.iter().enumerate() {
+            let (from, earlier) = (bar.span.from, primaries[..n].iter().max_by_key(|(_, earlier)| earlier.to));
+            if let Some((other, to)) = earlier.map(|(other, earlier)| (other, earlier.to.min(bar.to)))
+                && to.ms_since(from) >= MIN_OVERLAP_MS
+            {
+                let labels = || [format!("split brain: {other} and {name} are primaries"), "split brain".to_owned()];
+                add(BracketKind::SplitBrain, from, to, &labels);
+            }
+            if let SpanDetail::Fork { timeline, parent, lsn } = bar.span.detail {
+                let place = lsn.map_or(String::new(), |lsn| format!(" at {lsn}"));
+                let short = format!("timeline {timeline} forks from {parent}");
+                add(BracketKind::Fork, from, from, &|| [format!("{short}{place}"), short.clone()]);
+            }
+        }
+        let promotion = primaries.iter().rfind(|(_, bar)| matches!(bar.span.detail, SpanDetail::Fork { .. }));
+        if let Some((incident, at)) = incident.zip(promotion.map(|(_, bar)| bar.span.from))
+            && incident.verified_at.is_some_and(|verified| verified >= at)
+            && !self.losses.iter().any(|loss| (incident.run_start..=at).contains(&loss.period.from))
+        {
+            let labels = || ["RPO 0: no acknowledged write is lost".to_owned(), "RPO 0: nothing lost".to_owned()];
+            add(BracketKind::NoLoss, at, at, &labels);
+        }
+        all.sort_by_key(|bracket| (bracket.kind, std::cmp::Reverse(bracket.columns.start)));
+        all
+    }
+}
+
+fn loss_labels(loss: &Loss) -> [String; 2] {
+    let Loss { period, server, .. } = loss;
+    let (writes, are) =
+        (count_with_noun(period.writes, "acknowledged write"), singular_or_plural(period.writes, "is", "are"));
+    if loss.is_one_sided {
+        return [format!("{writes} only on {server}"), format!("{} only on {server}", period.writes)];
+    }
+    // Answers are reported in batches, so a shorter time can't be measured.
+    let us = period.to.us_since(period.from);
+    let length = if us < 100_000 { "< 0.1 s".to_owned() } else { format_micros(us) };
+    [format!("RPO {length}: {writes} {are} not on {server}"), format!("RPO {length}: {} lost", period.writes)]
+}
+
+impl Bar {
+    /// Whether this is the lane of the span's peer.
+    pub fn is_peer(&self, owner: &LaneOwner) -> bool {
+        matches!(owner, LaneOwner::Node(name) if self.span.peer.as_ref() == Some(name))
+    }
+
+    /// Its longest label of at most so many characters.
+    pub fn label(&self, max_width: usize) -> Option<String> {
+        if max_width < 4 { None } else { self.labels().into_iter().find(|label| label.len() <= max_width) }
+    }
+
+    /// The longest first.
+    fn labels(&self) -> Vec<String> {
+        let LaneSpan { from, state, peer, detail } = &self.span;
+        let with_peer = |word: &str, link: &str| {
+            let long = peer.as_ref().map(|peer: &NodeName| format!("{word} {link} {peer}"));
+            long.into_iter().chain([word.to_owned()]).collect::<Vec<_>>()
+        };
+        let or = |long: String, short: &[&str]| [long].into_iter().chain(short.iter().map(|&s| s.to_owned())).collect();
+        let timed = |word: &str| or(format!("{word} {}", format_micros(self.to.us_since(*from))), &[word]);
+        match (state, detail) {
+            (LaneState::Primary, SpanDetail::Fork { timeline, .. }) if !self.is_clipped => {
+                let middle = format!("primary, timeline {timeline}");
+                or(format!("promoted: {middle}"), &["promoted: primary", "promoted", "primary"])
+            }
+            (LaneState::Primary, SpanDetail::Fork { timeline, .. } | SpanDetail::Timeline(timeline)) => {
+                or(format!("primary, timeline {timeline}"), &["primary"])
+            }
+            (LaneState::Primary, _) => vec!["primary".to_owned()],
+            (LaneState::Standby, SpanDetail::Rejoined(method)) if *method != RejoinedBy::Straight => {
+                let long = with_peer("standby", "of").into_iter().map(|rest| format!("{}: {rest}", method.word()));
+                long.chain([method.word().to_owned()]).collect()
+            }
+            (LaneState::Standby, _) => with_peer("standby", "of"),
+            (LaneState::SlowLink, _) => with_peer("slow link", "to"),
+            (LaneState::CutOff, _) => [with_peer("cut off", "from"), vec!["cut".to_owned()]].concat(),
+            (LaneState::Disconnected, _) => with_peer("disconnected", "from"),
+            (LaneState::Diverged, _) => with_peer("diverged", "from"),
+            (LaneState::ReplayPaused, _) => or("replay paused".to_owned(), &["paused"]),
+            (LaneState::Starting, _) => vec!["starting".to_owned()],
+            (LaneState::NoAnswer, _) => vec!["no answer".to_owned()],
+            (LaneState::Frozen, _) => vec!["frozen".to_owned()],
+            (LaneState::Down, _) => vec!["down".to_owned()],
+            (LaneState::Acknowledged, _) => [with_peer("acknowledged", "by"), with_peer("acked", "by")].concat(),
+            (LaneState::Paused, _) => vec!["paused".to_owned()],
+            (LaneState::Blocked, _) => timed("blocked"),
+            (LaneState::Failing, _) => timed("failing"),
+            (LaneState::Lost, SpanDetail::Writes(n)) => {
+                or(format!("{n} acknowledged, but lost"), &[&format!("{n} lost"), "lost"])
+            }
+            (LaneState::Lost, _) => or("acknowledged, but lost".to_owned(), &["lost"]),
+            (LaneState::OneSided, _) => {
+                let only = format!("only on {}", peer.as_ref().map_or("one side", NodeName::as_str));
+                or(format!("acknowledged, {only}"), &[&only, only.trim_start_matches("only ")])
+            }
+            (LaneState::Absent, _) => Vec::new(),
+        }
+    }
+}
+
+/// A bracket with its row, and with the label that fits there.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlacedBracket<'a> {
+    pub bracket: &'a Bracket,
+    /// From 0.
+    pub row: usize,
+    pub label: &'a str,
+    /// The columns of the label, with a blank on each side: within the bracket, or beside it.
+    pub label_columns: Range<usize>,
+}
+
+impl Diagram<'_> {
+    /// Distributes the brackets over so many rows, so that nothing overlaps. Those that don't fit are left out.
+    /// A character of a label takes `char_columns`.
+    pub fn place_brackets(&self, rows: usize, char_columns: usize) -> Vec<PlacedBracket<'_>> {
+        let mut placed: Vec<PlacedBracket> = Vec::new();
+        for bracket in &self.brackets {
+            let Range { start, end } = bracket.columns;
+            let is_free = |row: usize, from: usize, to: usize| {
+                let is_apart = |other: &Range<usize>| to.max(end) <= other.start || other.end <= from.min(start);
+                let mut others = placed.iter().filter(|other| other.row == row);
+                to <= self.axis.columns() && others.all(|o| is_apart(&o.bracket.columns) && is_apart(&o.label_columns))
+            };
+            let position = |label: &str| {
+                let width = (label.len() + 2) * char_columns;
+                let inside = (width + 2 <= end - start).then(|| start + (end - start - width) / 2);
+                let starts = [inside, Some(end), start.checked_sub(width)];
+                let mut spots = (0..rows).flat_map(|row| starts.into_iter().flatten().map(move |from| (row, from)));
+                spots
+                    .find(|(row, from)| is_free(*row, *from, from + width))
+                    .map(|(row, from)| (row, from..from + width))
+            };
+            let found = bracket.labels.iter().find_map(|label| Some((label, position(label)?)));
+            if let Some((label, (row, label_columns))) = found {
+                placed.push(PlacedBracket { bracket, row, label, label_columns });
+            }
+        }
+        placed
+    }
+}

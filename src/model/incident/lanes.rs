@@ -1,0 +1,193 @@
+//! The lanes of the timeline: the states that a node, or the clients, went through.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::failover::lineage::RejoinedBy;
+use crate::model::nodes::sample::NodeState;
+use crate::model::{Lsn, Model, Node, NodeName, Stamp};
+
+/// A lane keeps this many spans, and drops the oldest.
+pub const MAX_SPANS: usize = 512;
+
+/// Whose states a lane shows. Lanes are drawn in the order of the variants.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LaneOwner {
+    Node(NodeName),
+    Clients,
+}
+
+impl LaneOwner {
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Node(name) => name.as_str(),
+            Self::Clients => "clients",
+        }
+    }
+}
+
+/// A state of a node (from `Primary` to `Down`) or of the clients (from `Acknowledged` on).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LaneState {
+    /// It doesn't exist, or the lab is being reset.
+    Absent,
+    Primary,
+    Standby,
+    /// A standby whose link is slow or throttled.
+    SlowLink,
+    /// A standby whose link is cut or refused.
+    CutOff,
+    /// A standby that doesn't stream, although its link has no fault.
+    Disconnected,
+    /// A standby whose history has left its upstream's.
+    Diverged,
+    ReplayPaused,
+    Starting,
+    NoAnswer,
+    Frozen,
+    Down,
+    Acknowledged,
+    Paused,
+    Blocked,
+    Failing,
+    /// Acknowledged, and missing on the primary.
+    Lost,
+    /// Acknowledged, and only on one side of a split brain.
+    OneSided,
+}
+
+impl LaneState {
+    pub fn is_healthy(self) -> bool {
+        matches!(self, Self::Absent | Self::Primary | Self::Standby | Self::Acknowledged | Self::Paused)
+    }
+
+    /// Whether the clients want to write and can't.
+    pub fn is_outage(self) -> bool {
+        matches!(self, Self::Blocked | Self::Failing)
+    }
+}
+
+/// What else is known about a span.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SpanDetail {
+    #[default]
+    None,
+    /// The WAL timeline of a primary.
+    Timeline(u32),
+    /// The span began with a promotion: the new timeline, its parent, and where it forked.
+    Fork { timeline: u32, parent: u32, lsn: Option<Lsn> },
+    /// How a standby came back.
+    Rejoined(RejoinedBy),
+    /// How many writes are lost or one-sided.
+    Writes(u64),
+}
+
+/// A state, from its start until the next span of its lane.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LaneSpan {
+    pub from: Stamp,
+    pub state: LaneState,
+    /// A standby's upstream, the primary that a promoted node forked from, or the server that the clients write to.
+    pub peer: Option<NodeName>,
+    pub detail: SpanDetail,
+}
+
+/// The spans of one owner, oldest first.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lane {
+    pub owner: LaneOwner,
+    pub spans: Vec<LaneSpan>,
+}
+
+impl Lane {
+    pub fn state(&self) -> LaneState {
+        self.spans.last().map_or(LaneState::Absent, |span| span.state)
+    }
+
+    /// Begins a span at `from`, or just after the start of the current one if that is later. Returns its start; None if nothing changes.
+    pub fn enter(&mut self, from: Stamp, state: LaneState, peer: Option<&NodeName>) -> Option<Stamp> {
+        let last = self.spans.last();
+        // A primary's peer is set later, with its fork.
+        let has_same_peer = state == LaneState::Primary || last.and_then(|span| span.peer.as_ref()) == peer;
+        if self.state() == state && has_same_peer {
+            return None;
+        }
+        let from = last.map_or(from, |span| from.max(Stamp(span.from.0.saturating_add(1))));
+        if self.spans.len() == MAX_SPANS {
+            self.spans.remove(0);
+        }
+        self.spans.push(LaneSpan { from, state, peer: peer.cloned(), detail: SpanDetail::None });
+        Some(from)
+    }
+
+    /// Follows a node. Returns the start of a new span.
+    pub(super) fn follow_node(&mut self, model: Model, node: &Node) -> Option<Stamp> {
+        let state = node_state(model, node, self.state());
+        let has_upstream = !matches!(
+            state,
+            LaneState::Absent
+                | LaneState::Primary
+                | LaneState::Starting
+                | LaneState::NoAnswer
+                | LaneState::Frozen
+                | LaneState::Down
+        );
+        let began = self.enter(model.shared.now, state, node.upstream.as_ref().filter(|_| has_upstream));
+        if state == LaneState::Primary {
+            self.record_timeline(model, node);
+        }
+        began
+    }
+
+    /// The lab learns of a new timeline only after the promotion, so the current span is updated.
+    fn record_timeline(&mut self, model: Model, node: &Node) {
+        let Some(timeline) = node.history.and_then(|at| model.timelines.get(at)) else { return };
+        // A primary that was only restarted had its timeline before the previous span.
+        let is_new =
+            timeline.node == node.name && self.spans.iter().rev().nth(1).is_some_and(|s| s.from <= timeline.at);
+        let Some(span) = self.spans.last_mut() else { return };
+        let detail = match timeline.parent.filter(|_| is_new) {
+            Some(parent) => SpanDetail::Fork { timeline: timeline.id, parent, lsn: timeline.fork },
+            None => SpanDetail::Timeline(timeline.id),
+        };
+        if std::mem::replace(&mut span.detail, detail) != detail {
+            let parent = timeline.parent_index.filter(|_| is_new).and_then(|at| model.timelines.get(at));
+            span.peer = parent.map(|parent| parent.node.clone());
+        }
+    }
+}
+
+/// A node's state now; `before` is its state so far.
+fn node_state(model: Model, node: &Node, before: LaneState) -> LaneState {
+    let is_sampled = node.sample.is_some() && node.seen >= Some(node.state_since);
+    match node.state {
+        NodeState::Frozen => LaneState::Frozen,
+        NodeState::Exited(_) => LaneState::Down,
+        NodeState::Unknown => LaneState::NoAnswer,
+        NodeState::Created | NodeState::Running => match before {
+            _ if is_sampled && node.reported.unreachable => LaneState::NoAnswer,
+            _ if is_sampled && node.is_primary() => LaneState::Primary,
+            _ if is_sampled => standby_state(model, node),
+            _ if before == LaneState::Frozen || (before == LaneState::Absent && node.phase.is_none()) => before,
+            _ => LaneState::Starting,
+        },
+    }
+}
+
+fn standby_state(model: Model, node: &Node) -> LaneState {
+    // This runs at every tick, and mostly no link has a fault.
+    let upstream = model.upstream_of(node).filter(|_| !model.shared.links.is_healthy());
+    let faults = upstream.map(|upstream| model.link_faults(upstream, node)).unwrap_or_default();
+    if node.reported.forked {
+        LaneState::Diverged
+    } else if faults.iter().any(|fault| fault.cut || fault.refuse) {
+        LaneState::CutOff
+    } else if node.sample.as_ref().is_some_and(|sample| sample.replay_paused) {
+        LaneState::ReplayPaused
+    } else if node.receiver().is_none() {
+        LaneState::Disconnected
+    } else if faults.iter().any(|fault| fault.slow.is_some() || fault.rate.is_some()) {
+        LaneState::SlowLink
+    } else {
+        LaneState::Standby
+    }
+}

@@ -1,0 +1,125 @@
+//! The timeline of each incident as SVG: the diagram of the screen, with a column for each pixel.
+
+use crate::model::Model;
+use crate::model::incident::diagram::{BracketKind, Diagram, LaneRow, PlacedBracket};
+use crate::model::incident::lanes::{LaneState, SpanDetail};
+use crate::report::chart::{LEFT, RIGHT, TICK_PIXELS, WIDTH, draw_time_axis};
+use crate::report::markup::Markup;
+
+/// A report has the latest incidents, at most so many.
+const MAX_INCIDENTS: usize = 8;
+
+/// In pixels: from one lane to the next, a bar, a row of brackets, and a character of a label at most.
+const LANE: f64 = 32.0;
+const BAR: f64 = 20.0;
+const BRACKET: f64 = 22.0;
+const CHARACTER: usize = 7;
+
+const MAX_BRACKET_ROWS: usize = 6;
+
+/// Writes nothing if nothing has happened to the group.
+pub(super) fn write_incidents(page: &mut Markup, model: Model) {
+    let (log, count) = (&model.group.incidents, model.incidents.incidents.len());
+    if count == 0 {
+        return;
+    }
+    let group_suffix = model.group_name.as_ref().map_or(String::new(), |group| format!(": group {group}"));
+    page.text_element("h2", &[], &format!("Timeline{group_suffix}"));
+    if count > MAX_INCIDENTS {
+        page.text_element("p", &[], &format!("These are the last {MAX_INCIDENTS} incidents."));
+    }
+    for incident in &log.incidents[count.saturating_sub(MAX_INCIDENTS)..] {
+        let diagram = log.diagram(Some(incident), None, (RIGHT - LEFT) as usize, TICK_PIXELS);
+        draw(page, &diagram, &format!("The incident at {}", incident.from.format_elapsed()));
+    }
+}
+
+fn draw(page: &mut Markup, diagram: &Diagram, title: &str) {
+    let (brackets, lanes_end) = (diagram.place_brackets(MAX_BRACKET_ROWS, CHARACTER), diagram.rows.len() as f64 * LANE);
+    let bottom = lanes_end + brackets.iter().map(|placed| placed.row + 1).max().unwrap_or(0) as f64 * BRACKET + 4.0;
+    let (namespace, area) = ("http://www.w3.org/2000/svg", format!("0 0 {WIDTH} {}", bottom + 24.0));
+    page.open("figure", &[("class", &"timeline")]);
+    page.open("svg", &[("xmlns", &namespace), ("viewBox", &area), ("role", &"img"), ("aria-label", &title)]);
+    draw_forks(page, &diagram.rows);
+    for (n, row) in diagram.rows.iter().enumerate() {
+        draw_lane(page, row, n as f64 * LANE);
+    }
+    for placed in &brackets {
+        draw_bracket(page, placed, lanes_end + placed.row as f64 * BRACKET);
+    }
+    draw_time_axis(page, diagram.axis, bottom);
+    page.close().text_element("figcaption", &[], title).close();
+}
+
+fn css_class(state: LaneState) -> &'static str {
+    use LaneState as S;
+    match state {
+        S::Primary => "lane solid primary",
+        S::Standby => "lane standby",
+        S::Acknowledged => "lane solid good",
+        S::Lost | S::OneSided => "lane solid bad",
+        S::SlowLink | S::CutOff | S::ReplayPaused | S::NoAnswer | S::Frozen | S::Blocked => "lane warn",
+        S::Diverged | S::Down | S::Failing => "lane bad",
+        S::Absent | S::Disconnected | S::Starting | S::Paused => "lane",
+    }
+}
+
+fn draw_lane(page: &mut Markup, row: &LaneRow, y: f64) {
+    let baseline = y + BAR - 6.0;
+    page.text_element("text", &[("x", &(LEFT - 8.0)), ("y", &baseline), ("text-anchor", &"end")], row.owner.name());
+    for (n, bar) in row.bars.iter().enumerate() {
+        // A pixel stays free between two bars.
+        let (x, width) = (LEFT + bar.columns.start as f64, (bar.columns.len() - 1).max(1));
+        page.open("g", &[("class", &css_class(bar.span.state))]);
+        let (from, label) = (bar.span.from.format_elapsed(), bar.label(usize::MAX).unwrap_or_default());
+        page.text_element("title", &[], &format!("{}, from {from}: {label}", row.owner.name()));
+        page.empty_element("rect", &[("x", &x), ("y", &y), ("width", &width), ("height", &BAR)]);
+        let inside = bar.label(width.saturating_sub(6) / CHARACTER);
+        if let Some(label) = &inside {
+            page.text_element("text", &[("x", &(x + 4.0)), ("y", &baseline)], label);
+        }
+        page.close();
+        let end = LEFT + bar.columns.end as f64 + 4.0;
+        let is_last = inside.is_none() && n + 1 == row.bars.len();
+        if let Some(label) = bar.label((RIGHT - end) as usize / CHARACTER).filter(|_| is_last) {
+            page.text_element("text", &[("x", &end), ("y", &baseline)], &label);
+        }
+    }
+}
+
+/// A line from the lane of the old primary to that of the promoted node.
+fn draw_forks(page: &mut Markup, rows: &[LaneRow]) {
+    for (n, row) in rows.iter().enumerate() {
+        for bar in row.bars.iter().filter(|bar| !bar.is_clipped && matches!(bar.span.detail, SpanDetail::Fork { .. })) {
+            let Some(parent) = rows.iter().position(|row| bar.is_peer(row.owner)) else { continue };
+            let [from, to] = [parent, n].map(|lane| lane as f64 * LANE + BAR / 2.0);
+            let path = format!("M{} {from}V{to}", LEFT + bar.columns.start as f64 + 1.0);
+            page.open("g", &[("class", &"lane primary")]).empty_element("path", &[("d", &path)]).close();
+        }
+    }
+}
+
+fn draw_bracket(page: &mut Markup, placed: &PlacedBracket, y: f64) {
+    let class = match placed.bracket.kind {
+        BracketKind::Loss | BracketKind::SplitBrain => "lane bracket bad",
+        BracketKind::Outage => "lane bracket warn",
+        BracketKind::NoLoss => "lane bracket good",
+        BracketKind::Fork => "lane",
+    };
+    let (columns, label) = (&placed.bracket.columns, &placed.label_columns);
+    let [start, end, label_start, label_end] =
+        [columns.start, columns.end - 1, label.start, label.end].map(|column| LEFT + column as f64);
+    let (top, middle) = (y - 6.0, y + 5.0);
+    let path = if columns.contains(&label.start) {
+        format!("M{start} {top}V{middle}H{label_start}M{label_end} {middle}H{end}V{top}")
+    } else {
+        format!("M{start} {top}V{middle}H{end}V{top}")
+    };
+    let (x, anchor) = match label.start {
+        at if at < columns.start => (label_end - 5.0, "end"),
+        at if at < columns.end => (label_start.midpoint(label_end), "middle"),
+        _ => (label_start + 5.0, "start"),
+    };
+    page.open("g", &[("class", &class)]).empty_element("path", &[("d", &path)]);
+    page.text_element("text", &[("x", &x), ("y", &(middle + 4.0)), ("text-anchor", &anchor)], placed.label).close();
+}

@@ -1,0 +1,204 @@
+//! The timeline of an incident: a lane for each node and one for the clients, brackets that measure losses and outages, and the time axis.
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use ratatui::style::Style;
+use ratatui::text::Line;
+
+use crate::model::Model;
+use crate::model::incident::diagram::{Bar, BracketKind, LaneRow, PlacedBracket};
+use crate::model::incident::lanes::{LaneOwner, LaneState, SpanDetail};
+use crate::ui::plot::{self, GUTTER, TICK_COLUMNS};
+use crate::ui::theme::{ColourMode, Theme};
+use crate::ui::view::{Panel, View};
+use crate::ui::widgets::{self, draw_text_at};
+use crate::ui::{plain, prose};
+
+/// Rows for brackets: wanted, and at most.
+const BRACKET_ROWS: usize = 2;
+const MAX_BRACKET_ROWS: usize = 4;
+
+/// Longer names of nodes are clipped.
+const MAX_NAME_WIDTH: usize = 14;
+
+/// The lines of the panel with its frame: the lanes, the brackets and the axis. With more lines, the lanes move apart.
+pub(super) fn needed_height(model: Model) -> u16 {
+    (model.nodes.len() + 1 + BRACKET_ROWS + 1 + 2) as u16
+}
+
+pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
+    let (theme, now) = (&view.theme, model.shared.now);
+    let later = view.latest_incidents.get(model.number).filter(|log| view.past.is_some() && log.now >= now);
+    let (log, cursor) = (later.unwrap_or(&model.group.incidents), later.map(|_| now));
+    let longest = log.lanes.iter().map(|lane| lane.owner.name().len()).max().unwrap_or(0);
+    let gutter = GUTTER.max(longest.min(MAX_NAME_WIDTH) as u16 + 2);
+    let area = Rect { x: inner.x + gutter, width: inner.width.saturating_sub(gutter + 1), ..inner };
+    if area.width < 2 || area.height < 2 {
+        return;
+    }
+    let diagram = log.diagram(log.incident_at(now), cursor, area.width.into(), TICK_COLUMNS);
+    if diagram.rows.is_empty() {
+        return widgets::draw_placeholder(buf, inner, "No node has been observed yet.", theme);
+    }
+    let lines = usize::from(area.height) - 1;
+    let least = diagram.brackets.len().min(BRACKET_ROWS).min(lines / 3);
+    let rows = visible_rows(&diagram.rows, lines - least, view.scroll_offset(Panel::Timeline));
+    let spacing = if lines >= rows.len() * 2 + BRACKET_ROWS { 2 } else { 1 };
+    let lanes_height = (rows.len() - 1) * spacing + 1;
+    let bracket_rows = (lines - lanes_height).min(MAX_BRACKET_ROWS);
+    let top = area.y + ((lines - lanes_height - bracket_rows) / 2) as u16;
+    let lane_y = |n: usize| top + (n * spacing) as u16;
+    for (n, row) in rows.iter().enumerate() {
+        draw_text_at(buf, inner, inner.x + 1, lane_y(n), &prose::clip(row.owner.name(), MAX_NAME_WIDTH), theme.strong);
+        draw_lane(buf, Rect { y: lane_y(n), height: 1, ..area }, &row.bars, theme);
+    }
+    draw_forks(buf, area, &rows, &lane_y, theme);
+    for placed in diagram.place_brackets(bracket_rows, 1) {
+        let y = top + (lanes_height + placed.row) as u16;
+        draw_bracket(buf, Rect { y, height: 1, ..area }, &placed, theme);
+    }
+    let axis_y = top + (lanes_height + bracket_rows) as u16;
+    plot::draw_time_axis(buf, Rect { y: axis_y, height: 1, ..area }, diagram.axis, theme);
+    if let Some(column) = cursor.and_then(|at| diagram.axis.column(at)) {
+        draw_cursor(buf, Rect { y: top, height: axis_y + 1 - top, ..area }, column as u16, theme);
+    }
+    let hidden = diagram.rows.len() - rows.len();
+    let more = (hidden > 0).then(|| format!("▼ {hidden} more"));
+    let unchanged = diagram.unchanged_since.map(|at| format!("no change since {}", at.format_elapsed()));
+    if let Some(note) = more.or(unchanged.filter(|_| cursor.is_none())) {
+        widgets::draw_top_corner_note(buf, plot::frame_around(inner), Line::styled(note, theme.dim));
+    }
+}
+
+/// At most so many rows, but one at least. If not all fit, standbys that nothing happened to come last; the clients always stay.
+fn visible_rows<'a>(rows: &'a [LaneRow<'a>], available: usize, scroll: usize) -> Vec<&'a LaneRow<'a>> {
+    let (mut nodes, others): (Vec<_>, Vec<_>) = rows.iter().partition(|row| matches!(row.owner, LaneOwner::Node(_)));
+    let room = available.saturating_sub(others.len());
+    if nodes.len() > room {
+        let has_been_primary = |row: &LaneRow| row.bars.iter().any(|bar| bar.span.state == LaneState::Primary);
+        nodes.sort_by_key(|row| (!has_been_primary(row), row.bars.iter().all(|bar| bar.span.state.is_healthy())));
+        nodes.drain(..scroll.min(nodes.len() - room));
+        nodes.truncate(room);
+    }
+    nodes.into_iter().chain(others).take(available.max(1)).collect()
+}
+
+/// How a state is drawn: the sign at its start, its fill and its colour. Each state has its own signs, so that none needs the colour.
+fn look(state: LaneState, theme: &Theme) -> (char, char, Style) {
+    match state {
+        LaneState::Absent => (' ', ' ', theme.dim),
+        LaneState::Primary => ('█', '█', theme.primary),
+        LaneState::Standby => ('─', '─', theme.info),
+        LaneState::SlowLink => ('▲', '─', theme.warn),
+        LaneState::CutOff => ('╳', '╌', theme.warn),
+        LaneState::Disconnected => ('○', '╌', theme.dim),
+        LaneState::Diverged => ('▲', '╌', theme.bad),
+        LaneState::ReplayPaused => ('▲', '╌', theme.warn),
+        LaneState::Starting => ('◌', '·', theme.dim),
+        LaneState::NoAnswer => ('?', '·', theme.warn),
+        LaneState::Frozen => ('❄', '·', theme.warn),
+        LaneState::Down => ('✖', '·', theme.bad),
+        LaneState::Acknowledged => ('█', '█', theme.good),
+        LaneState::Paused => ('·', '·', theme.dim),
+        LaneState::Blocked => ('░', '░', theme.warn),
+        LaneState::Failing => ('×', '×', theme.bad),
+        LaneState::Lost | LaneState::OneSided => ('▓', '▓', theme.bad),
+    }
+}
+
+fn draw_lane(buf: &mut Buffer, row: Rect, bars: &[Bar], theme: &Theme) {
+    for (n, bar) in bars.iter().enumerate() {
+        let (sign, fill, style) = look(bar.span.state, theme);
+        let (x, width) = (row.x + bar.columns.start as u16, bar.columns.len());
+        let is_solid = matches!(fill, '█' | '▓');
+        // Many fonts leave gaps between blocks.
+        let background = style.fg.filter(|_| is_solid && theme.mode == ColourMode::Full);
+        plot::fill_row(buf, x..x + width as u16, row.y, fill, background.map_or(style, |colour| style.bg(colour)));
+        // Two bars of one colour would look like one.
+        let repeats = n > 0 && width > 1 && bars[n - 1].span.state == bar.span.state;
+        if repeats {
+            let sign = if is_solid { "│" } else { "┼" };
+            draw_label(buf, row, x, sign, if is_solid { style.reversed() } else { style }, theme);
+        } else if !bar.is_clipped && sign != fill {
+            plot::fill_row(buf, x..x + 1, row.y, sign, style.bold());
+        }
+        let (inside, style_inside) = if is_solid {
+            (bar.label(width - usize::from(repeats)), style.reversed().bold())
+        } else {
+            (bar.label(width.saturating_sub(2)), style)
+        };
+        let after = if n + 1 == bars.len() { usize::from(row.width).saturating_sub(bar.columns.end + 1) } else { 0 };
+        let beside = (after > width).then(|| bar.label(after)).flatten();
+        match (inside, beside) {
+            (inside, Some(label)) if inside.as_ref().is_none_or(|inside| inside.len() < label.len()) => {
+                draw_label(buf, row, x + width as u16 + 1, &label, style, theme);
+            }
+            (Some(label), _) if is_solid => {
+                let indent = u16::from(repeats || label.len() + 2 <= width);
+                draw_label(buf, row, x + indent, &label, style_inside, theme);
+            }
+            (Some(label), _) => {
+                let end = if label.len() + 3 <= width { " " } else { "" };
+                draw_label(buf, row, x + 1, &format!(" {label}{end}"), style_inside, theme);
+            }
+            (None, _) => {}
+        }
+    }
+}
+
+/// Writes on the screen's background, whatever was there.
+fn draw_label(buf: &mut Buffer, row: Rect, x: u16, text: &str, style: Style, theme: &Theme) {
+    draw_text_at(buf, row, x, row.y, text, theme.base.patch(style));
+}
+
+/// A line from the lane of the old primary to that of the promoted node. It covers no label, and no solid bar.
+fn draw_forks(buf: &mut Buffer, area: Rect, rows: &[&LaneRow], lane_y: &dyn Fn(usize) -> u16, theme: &Theme) {
+    for (n, row) in rows.iter().enumerate() {
+        for bar in row.bars.iter().filter(|bar| !bar.is_clipped && matches!(bar.span.detail, SpanDetail::Fork { .. })) {
+            let Some(parent) = rows.iter().position(|row| bar.is_peer(row.owner)) else { continue };
+            let (x, from, to) = (area.x + bar.columns.start as u16, lane_y(parent), lane_y(n));
+            for y in (from.min(to)..=from.max(to)).filter(|y| *y != to) {
+                let sign = match (y == from, from < to) {
+                    (true, true) => '╮',
+                    (true, false) => '╯',
+                    (false, true) if y + 1 == to => '▼',
+                    (false, false) if y == to + 1 => '▲',
+                    _ => '│',
+                };
+                if buf.cell((x, y)).is_some_and(|cell| [" ", "·", "─", "╌"].contains(&cell.symbol())) {
+                    plot::fill_row(buf, x..x + 1, y, sign, theme.primary);
+                }
+            }
+        }
+    }
+}
+
+fn draw_bracket(buf: &mut Buffer, row: Rect, placed: &PlacedBracket, theme: &Theme) {
+    let style = match placed.bracket.kind {
+        BracketKind::Loss | BracketKind::SplitBrain => theme.bad.bold(),
+        BracketKind::Outage => theme.warn.bold(),
+        BracketKind::NoLoss => theme.good.bold(),
+        BracketKind::Fork => theme.dim,
+    };
+    let (start, end) = (row.x + placed.bracket.columns.start as u16, row.x + placed.bracket.columns.end as u16);
+    if end - start == 1 {
+        plot::fill_row(buf, start..end, row.y, '↑', style);
+    } else {
+        plot::fill_row(buf, start..end, row.y, '─', style);
+        plot::fill_row(buf, start..start + 1, row.y, '└', style);
+        plot::fill_row(buf, end - 1..end, row.y, '┘', style);
+    }
+    draw_label(buf, row, row.x + placed.label_columns.start as u16, &format!(" {} ", placed.label), style, theme);
+}
+
+/// The moment that time travel shows. What came later is grey.
+fn draw_cursor(buf: &mut Buffer, area: Rect, column: u16, theme: &Theme) {
+    let (x, grey) = (area.x + column, theme.dim.fg.unwrap_or_default());
+    let later = Rect { x: x + 1, width: area.right() - x - 1, height: area.height - 1, ..area };
+    buf.set_style(later, theme.base);
+    plain::grey_out(buf, later, grey);
+    for y in area.top()..area.bottom() {
+        let sign = if y + 1 == area.bottom() { "●" } else { "┃" };
+        draw_text_at(buf, area, x, y, sign, theme.base.patch(theme.strong).not_reversed());
+    }
+}
