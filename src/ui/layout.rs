@@ -136,11 +136,11 @@ impl PaneAllocator<'_> {
         }
     }
 
-    /// Whether a diagram is in front of the tabs, given that these panels have a pane of their own.
+    /// Whether a diagram or the watched rows are in front of the tabs, given that these panels have a pane of their own.
     fn shows_diagram(&self, own_panes: &[Panel]) -> bool {
         let mut deck = self.unplaced_panels();
         deck.retain(|panel| !own_panes.contains(panel));
-        self.view.last_focused_panel(&deck).is_some_and(Panel::is_diagram)
+        self.view.last_focused_panel(&deck).is_some_and(|panel| panel.is_diagram() || panel == Panel::Rows)
     }
 
     fn has_groups(&self) -> bool {

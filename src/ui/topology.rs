@@ -7,6 +7,7 @@ use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
 
+use crate::model::basics::terms::SyncState;
 use crate::model::basics::text::singular_or_plural;
 use crate::model::failover::handover::Timeline;
 use crate::model::network::links::{LinkEnd, LinkFaultKind};
@@ -21,6 +22,7 @@ use crate::ui::{metrics, prose, writes};
 
 mod graph;
 mod list;
+mod matrix;
 mod mesh;
 mod ring;
 mod side;
@@ -229,6 +231,12 @@ impl<'a> NodeTree<'a> {
             .find(|status| status.name == self.node(branch_index).name)
     }
 
+    /// A standby's `sync_state`, if commits may wait for it: "sync" or "quorum".
+    fn sync_word(&self, branch_index: usize) -> Option<&'static str> {
+        let state = self.standby_status(branch_index)?.sync_state?;
+        matches!(state, SyncState::Sync | SyncState::Quorum).then(|| state.word())
+    }
+
     fn is_selected(&self, branch_index: usize, view: &View) -> bool {
         view.selected_node_in_group(self.model) == Some(&self.node(branch_index).name)
     }
@@ -363,10 +371,21 @@ fn describe_link_faults(model: Model, upper_end: &LinkEnd, lower_end: &LinkEnd, 
     }
 }
 
+/// A node's state with its `sync_state`, and a shorter form: "sync standby" and "sync", or "frozen, sync" and "frozen".
+fn state_words(word: &str, sync: Option<&str>) -> [String; 2] {
+    match sync {
+        Some(sync) if word == "standby" => [format!("{sync} {word}"), sync.to_owned()],
+        Some(sync) => [format!("{word}, {sync}"), word.to_owned()],
+        None => [word.to_owned(), word.to_owned()],
+    }
+}
+
 /// What every drawing shows of a node.
 struct NodeCard {
     name: String,
     badge: NodeBadge,
+    /// "sync" or "quorum" for a synchronous standby.
+    sync: Option<&'static str>,
     lsn: String,
     timeline: String,
     /// The node that began the timeline, where another timeline has the same number.
@@ -398,6 +417,7 @@ impl NodeCard {
         Self {
             name: format!("{}{region}", node.name),
             badge: node_badge::badge_for_node(model, node, theme),
+            sync: tree.sync_word(branch_index),
             lsn: lsn.map(|l| l.to_string()).unwrap_or_default(),
             timeline: sample.map(|s| format!("tl {}", s.timeline)).unwrap_or_default(),
             began_by: model.ambiguous_timeline_creator(node).map(|by| format!(" of {by}")).unwrap_or_default(),

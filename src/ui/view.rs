@@ -96,7 +96,8 @@ impl Panel {
     pub(super) fn is_diagram(self) -> bool {
         use Panel as P;
         let tables = [P::Replication, P::Commits, P::Words, P::Writes, P::Reads, P::Compared, P::Slots, P::Journal];
-        !tables.contains(&self) && ![P::Latency, P::Throughput, P::Cluster, P::Lesson, P::Shell].contains(&self)
+        !tables.contains(&self)
+            && ![P::Rows, P::Latency, P::Throughput, P::Cluster, P::Lesson, P::Shell].contains(&self)
     }
 
     /// The panel that a lesson points at, unless it points at a node.

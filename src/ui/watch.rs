@@ -198,7 +198,10 @@ impl<'a> Table<'a> {
         let current = cells().zip(self.servers()).map(|(cell, server)| cell_text(cell, server, theme));
         let mut rest = self.draw_line(buf, area, key, current, theme);
         for back in 0..self.row_height(row, depth) - 1 {
-            let was = |cell: &Cell| cell.earlier.get(back).map(|values| span!(theme.dim; "  was {}", row_text(values)));
+            let was = |cell: &Cell| {
+                let text = format!("was {}", row_text(cell.earlier.get(back)?));
+                Some(Span::styled(self.fit([format!("  {text}"), text]), theme.dim))
+            };
             rest = self.draw_line(buf, rest, "", cells().map(|cell| was(cell).unwrap_or_default()), theme);
         }
         rest

@@ -27,3 +27,4 @@ mod setup_cases;
 mod spoilers;
 mod tasks;
 mod waits;
+mod watch;

@@ -116,6 +116,10 @@ fn all_groups_are_drawn_with_their_subscriptions() {
     let mut lab = masters(4, 1);
     lab.command_ok("cut a c");
     drawn("four", &lab);
+    let matrix = picture(&lab.model, &view(), (80, 24));
+    let row = |from: &str| matrix.lines().find(|line| line.contains(&format!("◆ {from} primary"))).unwrap();
+    let cells = |from| row(from).chars().take(34).filter(|c| "·▶╳".contains(*c)).collect::<String>();
+    assert_eq!(["a", "b", "c", "d"].map(cells), ["·▶╳▶", "▶·▶▶", "╳▶·▶", "▶▶▶·"], "{matrix}");
     drawn("three", &masters(3, 0));
 }
 

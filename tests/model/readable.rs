@@ -193,3 +193,33 @@ fn a_cut_leaves_the_position_on_the_screen() {
         assert!(before.rsplit(['│', '┃']).next().unwrap().contains("0/"), "{drawn}");
     }
 }
+
+/// The cluster panel alone says which standbys are synchronous, and which one a cascading standby follows.
+#[test]
+fn the_drawing_marks_synchronous_and_cascading_standbys() {
+    use crate::support::models;
+    let cluster = |model: &Lab, size: (u16, u16)| {
+        let drawn = picture(model, &view(), size);
+        let width = usize::from(size.0) * if size.0 > 80 { 38 } else { 45 } / 100;
+        let lines = drawn.lines().skip(3).take_while(|line| !line.contains("In words"));
+        lines.map(|line| line.chars().take(width).collect::<String>()).collect::<Vec<_>>().join("\n")
+    };
+    for size in [(80, 24), (160, 45)] {
+        for (model, word, count) in [
+            (models::live(2, ""), "sync", 0),
+            (models::loaded(), "sync", 1),
+            (models::frozen(), "sync", 1),
+            (models::live(3, "ANY 1 (s1, s2, s3)"), "quorum", 3),
+        ] {
+            let drawn = cluster(&model, size);
+            assert_eq!(drawn.matches(word).count(), count, "{drawn}");
+        }
+    }
+    let mut cascade = models::busy();
+    cascade.groups[0].nodes.retain(|node| node.name.as_str() != "s4");
+    for size in [(80, 24), (80, 30)] {
+        let drawn = cluster(&cascade, size);
+        assert!(drawn.contains("┗▶│"), "{drawn}");
+        assert_snapshot!(format!("cascade_{}x{}", size.0, size.1), drawn);
+    }
+}

@@ -42,6 +42,7 @@ mod settings;
 mod shortfall;
 mod slots;
 mod split_brain;
+mod watch;
 mod writers;
 
 fn main() -> std::process::ExitCode {

@@ -103,6 +103,9 @@ fn draw_network_partition(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: 
 
 fn draw_box(buf: &mut Buffer, rect: Rect, card: &NodeCard, selected: bool, theme: &Theme) {
     widgets::border_block(selected, theme).render(rect, buf);
+    if let Some(sync) = card.sync {
+        draw_text_on_border(buf, rect, rect.bottom() - 1, sync, theme.strong);
+    }
     let inner = widgets::inside_border(rect);
     let available = usize::from(inner.width).saturating_sub(2);
     let (x, right) = (inner.x + 1, inner.right().saturating_sub(1));

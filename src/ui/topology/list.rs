@@ -6,7 +6,7 @@ use ratatui::macros::{line, span};
 use ratatui::text::Span;
 
 use crate::ui::theme::Theme;
-use crate::ui::topology::{NodeCard, NodeTree, StreamState, describe_node_fork};
+use crate::ui::topology::{NodeCard, NodeTree, StreamState, describe_node_fork, state_words};
 use crate::ui::view::View;
 use crate::ui::{prose, widgets};
 
@@ -98,7 +98,9 @@ fn upstream_arrow_spans(tree: &NodeTree, branch_index: usize, theme: &Theme) -> 
 }
 
 fn node_heading_spans(card: &NodeCard, rect: Rect, depth: usize, theme: &Theme) -> Vec<Span<'static>> {
-    let mut spans = vec![span!(card.badge.style; "{} {} {} ", card.badge.glyph, card.name, card.badge.word)];
+    let [long, short] = state_words(card.badge.word, card.sync);
+    let state = if card.badge.word == "standby" { short } else { long };
+    let mut spans = vec![span!(card.badge.style; "{} {} {state} ", card.badge.glyph, card.name)];
     // In a single short line, the note matters more than the position.
     if rect.height > 1 || rect.width >= 44 {
         spans.push(Span::styled(card.lsn.clone(), card.value));

@@ -1,4 +1,5 @@
 //! A lab of several groups: each in a column, with the subscriptions between them; if columns don't fit, one below the other.
+//! `ring` draws two or three groups where that is too large, and `matrix` four or more.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -11,6 +12,7 @@ use crate::model::{Lab, Model};
 use crate::ui::prose;
 use crate::ui::subscriptions::SubscriptionArrow;
 use crate::ui::theme::Theme;
+use crate::ui::topology::matrix::{self, Matrix};
 use crate::ui::topology::{NodeTree, graph, list, ring};
 use crate::ui::view::View;
 use crate::ui::widgets::{self, draw_text_at};
@@ -20,7 +22,7 @@ const ARROW: u16 = 15;
 /// The narrowest column of one node; the widest is twice that.
 const COLUMN: u16 = 18;
 /// What a primary's name and role take in a list.
-const NAMED: u16 = 14;
+pub(super) const NAMED: u16 = 14;
 
 /// A group's area in the panel.
 pub(super) struct GroupArea {
@@ -32,17 +34,29 @@ pub(super) struct GroupArea {
     incoming: Rect,
 }
 
-/// An area for each group; below them, why changes can't be applied.
-pub(super) fn group_and_error_areas(inner: Rect, lab: &Lab, view: &View) -> (Vec<GroupArea>, Rect) {
+impl GroupArea {
+    /// A list of nodes, whose subscriptions are shown elsewhere.
+    pub(super) fn list(area: Rect) -> Self {
+        Self { area, boxes: Vec::new(), incoming: Rect::default() }
+    }
+}
+
+/// An area for each group; below them, why changes can't be applied; and the matrix, if there is one.
+pub(super) fn group_and_error_areas(inner: Rect, lab: &Lab, view: &View) -> (Vec<GroupArea>, Rect, Option<Matrix>) {
     let why = (apply_error_lines(lab, usize::from(inner.width), &view.theme).len() as u16).min(inner.height / 3);
     // An arrow shows what fails, too: the drawing takes priority over the reasons.
-    let hides_ring =
-        ring_layout(widgets::top_rows(inner, inner.height - why), lab).is_none() && ring_layout(inner, lab).is_some();
-    let above = if hides_ring { inner } else { widgets::top_rows(inner, inner.height - why) };
-    let drawn = side_by_side_layout(above, lab, ARROW)
+    let has_arrows = |area| ring_layout(area, lab).is_some() || matrix::layout(area, lab, view).is_some();
+    let above = widgets::top_rows(inner, inner.height - why);
+    let above = if why > 0 && !has_arrows(above) && has_arrows(inner) { inner } else { above };
+    let foot = widgets::skip_top_rows(inner, above.height);
+    if let Some((parts, matrix)) = matrix::layout(above, lab, view) {
+        return (parts, foot, Some(matrix));
+    }
+    let incoming = lab.iter().map(|model| model.incoming_subscriptions().count()).max().unwrap_or(0) as u16;
+    let drawn = side_by_side_layout(above, lab, ARROW, 0)
         .or_else(|| ring_layout(above, lab))
-        .or_else(|| side_by_side_layout(above, lab, 0));
-    (drawn.unwrap_or_else(|| stacked_layout(above, lab, view)), widgets::skip_top_rows(inner, above.height))
+        .or_else(|| side_by_side_layout(above, lab, 0, incoming));
+    (drawn.unwrap_or_else(|| stacked_layout(above, lab, view)), foot, None)
 }
 
 fn ring_layout(area: Rect, lab: &Lab) -> Option<Vec<GroupArea>> {
@@ -50,8 +64,14 @@ fn ring_layout(area: Rect, lab: &Lab) -> Option<Vec<GroupArea>> {
     Some(ring::layout(area, lab)?.into_iter().zip(lab.iter()).map(part).collect())
 }
 
-/// Side by side, each as wide as its nodes need; `between` is kept free for arrows, which only two groups have.
-fn side_by_side_layout(area: Rect, lab: &Lab, gap_width: u16) -> Option<Vec<GroupArea>> {
+/// Side by side, each as wide as its nodes need; `gap_width` columns are kept free for arrows, which only two groups have, and
+/// `incoming_lines` for the names of subscriptions.
+pub(super) fn side_by_side_layout(
+    area: Rect,
+    lab: &Lab,
+    gap_width: u16,
+    incoming_lines: u16,
+) -> Option<Vec<GroupArea>> {
     let trees: Vec<NodeTree> = lab.iter().map(NodeTree::of).collect();
     let is_pair = trees.len() == 2 && trees.iter().all(|tree| tree.root_indices().count() == 1);
     if gap_width > 0 && (!is_pair || lab.shared.subscription_status.is_empty()) {
@@ -59,9 +79,7 @@ fn side_by_side_layout(area: Rect, lab: &Lab, gap_width: u16) -> Option<Vec<Grou
     }
     let leaves: u16 = trees.iter().map(NodeTree::leaf_count).sum();
     let each = (area.width.checked_sub(gap_width)? / leaves.max(1)).min(2 * COLUMN);
-    let most =
-        if gap_width > 0 { 0 } else { lab.iter().map(|model| model.incoming_subscriptions().count()).max()? as u16 };
-    let height = area.height.checked_sub(most)?;
+    let height = area.height.checked_sub(incoming_lines)?;
     let mut x = area.x + (area.width - gap_width - each * leaves) / 2;
     let mut parts = Vec::with_capacity(trees.len());
     for tree in &trees {
@@ -77,7 +95,7 @@ fn side_by_side_layout(area: Rect, lab: &Lab, gap_width: u16) -> Option<Vec<Grou
     }
     let bottom = parts.iter().flat_map(|part| &part.boxes).map(|rect| rect.bottom()).max()?;
     for part in &mut parts {
-        part.incoming = Rect { y: bottom, height: most, ..part.area };
+        part.incoming = Rect { y: bottom, height: incoming_lines, ..part.area };
     }
     Some(parts)
 }
@@ -117,7 +135,7 @@ fn stacked_layout(area: Rect, lab: &Lab, view: &View) -> Vec<GroupArea> {
 
 /// Returns whether it is a drawing.
 pub(super) fn render(buf: &mut Buffer, inner: Rect, lab: &Lab, view: &View) -> bool {
-    let (parts, foot) = group_and_error_areas(inner, lab, view);
+    let (parts, foot, matrix) = group_and_error_areas(inner, lab, view);
     let area = Rect { height: inner.height - foot.height, ..inner };
     let boxes: Vec<Rect> = parts.iter().map(|part| part.area).collect();
     if ring::layout(area, lab).is_some_and(|areas| areas == boxes) {
@@ -134,7 +152,10 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, lab: &Lab, view: &View) -> b
         }
     }
     widgets::lines(buf, foot, apply_error_lines(lab, usize::from(inner.width), &view.theme));
-    parts.iter().all(|part| !part.boxes.is_empty())
+    if let Some(matrix) = &matrix {
+        matrix.draw(buf, lab, &view.theme);
+    }
+    matrix.is_some() || parts.iter().all(|part| !part.boxes.is_empty())
 }
 
 /// The nodes of a group, and its subscriptions by name.

@@ -8,7 +8,7 @@ use crate::model::primaries::subscriptions::SubscriptionStatus;
 use crate::model::{Lab, Model};
 use crate::ui::subscriptions::SubscriptionArrow;
 use crate::ui::theme::Theme;
-use crate::ui::topology::{NodeTree, StreamState, graph, side};
+use crate::ui::topology::{NodeTree, StreamState, graph, side, state_words};
 use crate::ui::view::View;
 use crate::ui::widgets::{self, draw_text_at};
 use crate::ui::{node_badge, prose};
@@ -61,8 +61,9 @@ fn draw_node_line(buf: &mut Buffer, line: Rect, tree: &NodeTree, branch_index: u
         StreamState::Gone => "┗┄",
     };
     let available = usize::from(line.width).saturating_sub(4);
-    let whole = format!("{} {} {}", face.glyph, node.name, face.word);
-    let text = if prose::width(&whole) <= available { whole } else { format!("{} {}", face.glyph, node.name) };
+    let name = format!("{} {}", face.glyph, node.name);
+    let with_state = state_words(face.word, tree.sync_word(branch_index)).map(|state| format!("{name} {state}"));
+    let text = prose::first_fitting(with_state, available).unwrap_or(name);
     let inside = Rect { x: line.x + 1, width: line.width.saturating_sub(2), ..line };
     widgets::clear_area(buf, inside, &view.theme);
     draw_text_at(buf, inside, inside.x, inside.y, sign, subscription.style(&view.theme));

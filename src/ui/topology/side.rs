@@ -1,4 +1,5 @@
 //! The cluster as a drawing on its side, where a panel is low: primaries at the left, their standbys below each other at the right.
+//! A cascading standby is indented below its upstream.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -8,7 +9,7 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::Widget;
 
 use crate::ui::theme::Theme;
-use crate::ui::topology::{NodeCard, NodeTree, StreamState, describe_node_fork, graph};
+use crate::ui::topology::{NodeCard, NodeTree, StreamState, describe_node_fork, graph, state_words};
 use crate::ui::view::View;
 use crate::ui::widgets::{self, draw_text_at};
 use crate::ui::{node_badge, prose};
@@ -21,18 +22,22 @@ const WIDTHS: (u16, u16) = (13, 24);
 const HEIGHTS: (u16, u16) = (3, 5);
 /// A primary with several standbys may be taller than one of them.
 const TALLEST: u16 = 6;
+/// Columns of the arrow to a cascading standby.
+const INDENT: u16 = 2;
 
-/// Where each branch's box goes; None when they don't all fit, or a standby has standbys of its own.
+/// Where each branch's box goes; None when they don't all fit, or there is no standby.
 pub(super) fn layout(tree: &NodeTree, area: Rect) -> Option<Vec<Rect>> {
     let deepest = tree.branches.iter().map(|branch| branch.depth).max()?;
     let boxes = area.width.checked_sub(LINKS.0)?;
     // Notes of standbys are longer than those of primaries.
     let left = (boxes * 47 / 100).clamp(WIDTHS.0, WIDTHS.1);
     let right = boxes.saturating_sub(left).min(WIDTHS.1);
-    if deepest != 1 || right < WIDTHS.0 {
+    if right < WIDTHS.0 + INDENT * deepest.checked_sub(1)? as u16 {
         return None;
     }
-    let rows = tree.leaf_count();
+    // Every standby has a row, and so has a primary without standbys.
+    let standbys_below = |at: usize| tree.branches[at + 1..].iter().take_while(|next| next.depth > 0).count() as u16;
+    let rows = tree.root_indices().map(|root| standbys_below(root).max(1)).sum::<u16>();
     // When space is short, a box's lower border is the next one's upper border.
     let (height, step) = match area.height / rows {
         each if each >= HEIGHTS.0 => (each.min(HEIGHTS.1), each.min(HEIGHTS.1)),
@@ -44,10 +49,11 @@ pub(super) fn layout(tree: &NodeTree, area: Rect) -> Option<Vec<Rect>> {
     let mut row = 0;
     let box_for = |(at, branch): (usize, &super::Branch)| {
         let y = top + row * step;
-        let standbys = tree.child_indices(at).count() as u16;
-        row += u16::from(standbys == 0);
-        if branch.parent.is_some() {
-            return Rect { x: x + left + gap, y, width: right, height };
+        let standbys = standbys_below(at);
+        row += u16::from(branch.parent.is_some() || standbys == 0);
+        if let Some(upstreams) = branch.depth.checked_sub(1) {
+            let indent = INDENT * upstreams as u16;
+            return Rect { x: x + left + gap + indent, y, width: right - indent, height };
         }
         let span = standbys.saturating_sub(1) * step + height;
         let tall = span.min(TALLEST);
@@ -63,8 +69,9 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rec
     for at in 0..boxes.len() {
         draw_box(buf, tree, boxes, at, view, header);
     }
-    for at in 0..boxes.len() {
-        draw_standby_links(buf, area, tree, boxes, at, &view.theme);
+    for (at, branch) in tree.branches.iter().enumerate() {
+        let draw_links = if branch.parent.is_none() { draw_standby_links } else { draw_cascade_links };
+        draw_links(buf, area, tree, boxes, at, &view.theme);
     }
 }
 
@@ -119,17 +126,22 @@ pub(super) fn draw_box(
     if let Some(fork) = describe_node_fork(tree.model, tree.node(branch_index), header) {
         card.note = if card.note.is_empty() { fork } else { format!("{}, {fork}", card.note) };
     }
-    let is_below = buf.cell((rect.x, rect.y)).is_some_and(|cell| cell.symbol() != " ");
+    let is_aligned = |other: &&Rect| other.x == rect.x || other.right() == rect.right();
+    let above = boxes.iter().filter(is_aligned).find(|other| other.bottom() == rect.y + 1);
     widgets::border_block(selected, theme).render(rect, buf);
-    if is_below && !selected {
-        draw_text_at(buf, rect, rect.x, rect.y, "├", theme.border);
+    if let Some(above) = above.filter(|_| !selected) {
+        if above.x <= rect.x {
+            draw_text_at(buf, rect, rect.x, rect.y, if above.x == rect.x { "├" } else { "┬" }, theme.border);
+        }
         draw_text_at(buf, rect, rect.right() - 1, rect.y, "┤", theme.border);
     }
     let inner = widgets::inside_border(rect);
     let available = usize::from(inner.width);
     let (head, says_state) = title_and_whether_state_shown(&card, available);
     draw_text_at(buf, rect, inner.x, rect.y, &head, card.badge.style);
-    let shares_border = boxes.iter().any(|other| other.x == rect.x && other.y + 1 == rect.bottom());
+    // A fault's word may leave the title no space for `sync_state`: then that follows the position.
+    card.sync.take_if(|sync| head.split(' ').skip(2).any(|word| word == *sync));
+    let shares_border = boxes.iter().filter(is_aligned).any(|other| other.y + 1 == rect.bottom());
     let mut lines = Vec::new();
     match border_remark(tree, branch_index, available.saturating_sub(2), theme) {
         Some((text, style)) if shares_border => {
@@ -154,7 +166,10 @@ pub(super) fn draw_box(
 fn title_and_whether_state_shown(card: &NodeCard, max_width: usize) -> (String, bool) {
     let node_badge::NodeBadge { glyph, word, .. } = card.badge;
     let name = card.name.split(" (").next().unwrap_or_default();
-    let with_state = [&card.name, name].map(|name| format!("{glyph} {name} {word}"));
+    let states = state_words(word, card.sync);
+    let with_state = [&card.name, name]
+        .into_iter()
+        .flat_map(|name| states.iter().map(move |state| format!("{glyph} {name} {state}")));
     match prose::first_fitting(with_state, max_width) {
         Some(text) => (text, true),
         None => {
@@ -167,9 +182,10 @@ fn title_and_whether_state_shown(card: &NodeCard, max_width: usize) -> (String, 
 fn card_lines(card: &NodeCard, max_width: usize, height: usize, theme: &Theme) -> Vec<Line<'static>> {
     let full = format!("{} {}{}", card.lsn, card.timeline, card.began_by);
     let short = format!("{} {}", card.lsn, card.timeline);
-    let together = prose::first_fitting([full, short], max_width);
-    let timeline = together.is_none().then(|| card.timeline.clone());
-    let position = together.unwrap_or_else(|| prose::clip(&card.lsn, max_width));
+    let with_sync = card.sync.into_iter().flat_map(|sync| [format!("{short} {sync}"), format!("{} {sync}", card.lsn)]);
+    let position = prose::first_fitting(with_sync.chain([full, short.clone()]), max_width);
+    let position = position.unwrap_or_else(|| prose::clip(&card.lsn, max_width));
+    let timeline = (!position.starts_with(&short)).then(|| card.timeline.clone());
     let Some(left) = height.checked_sub(1) else { return Vec::new() };
     let note =
         note(&card.note, max_width, left).into_iter().map(|text| Line::styled(text, card.warning.unwrap_or_default()));
@@ -221,6 +237,19 @@ fn draw_standby_links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Re
             path.extend((bus + 1..side - 1).map(|x| (x, end)));
             graph::draw_moving_dots(buf, area, &path, tree.model.shared.now, theme);
         }
+    }
+}
+
+/// From a standby's lower left corner down to each of its own standbys.
+fn draw_cascade_links(buf: &mut Buffer, area: Rect, tree: &NodeTree, boxes: &[Rect], parent: usize, theme: &Theme) {
+    let (x, mut top) = (boxes[parent].x, boxes[parent].bottom() - 1);
+    for child in tree.child_indices(parent) {
+        let (state, end) = (tree.upstream_stream_state(child), boxes[child].y + boxes[child].height / 2);
+        for y in top..end {
+            draw_text_at(buf, area, x, y, if y == top { "┣" } else { "┃" }, theme.dim);
+        }
+        draw_text_at(buf, area, x, end, &format!("┗{}", link_glyph(state, true)), state.style(theme));
+        top = end;
     }
 }
 

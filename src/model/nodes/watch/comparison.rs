@@ -145,7 +145,8 @@ fn choose_matching(servers: &[Server]) -> Matching {
     let has_values = all().all(|result| result.columns.len() > 1);
     let first_values = |result: &RowSet| result.rows.iter().map(|row| row.first()).collect::<BTreeSet<_>>().len();
     let keys: BTreeSet<_> = all().flat_map(|result| &result.rows).map(|row| row.first()).collect();
-    if all().all(|result| result.rows.len() == 1) && (keys.len() > 1 || !has_values) {
+    let is_one_value = !has_values && all().all(|result| result.rows.len() <= 1);
+    if is_one_value || (keys.len() > 1 && all().all(|result| result.rows.len() == 1)) {
         Matching::OnlyRow
     } else if has_values && all().all(|result| first_values(result) == result.rows.len()) {
         Matching::Key
