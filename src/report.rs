@@ -75,6 +75,9 @@ pub struct Report {
     pub rejoins: Vec<RejoinReport>,
     /// When the last verification ran, in milliseconds since the lab was opened.
     pub read_at_ms: Option<u64>,
+    /// What has happened since then, if that verification no longer describes the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outdated: Option<String>,
     /// The writer's rows on each node at the last reading.
     #[serde(default)]
     pub nodes: Vec<NodeReport>,
@@ -143,6 +146,9 @@ pub struct HandoverReport {
     pub split: PhaseTimes,
     /// Why it failed.
     pub failed: Option<String>,
+    /// The unlogged tables, which are empty on the new primary.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unlogged_tables: Vec<String>,
 }
 
 /// A node that rejoined as a standby.

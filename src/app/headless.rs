@@ -18,7 +18,7 @@ use crate::model::primaries::row_changes;
 use crate::model::replication::status::{LinkStatus, StandbyStatus};
 use crate::model::work::comparison::ComparisonTable;
 use crate::model::work::verdict::Verification;
-use crate::model::{Lab, LabStage, Lsn, Model, Shared, Stamp};
+use crate::model::{Lab, LabStage, Lsn, Model, Node, Shared, Stamp};
 use crate::report::Report;
 use crate::runtime::Runtime;
 use crate::ui::class::Schedule;
@@ -159,12 +159,17 @@ fn primary_sampled_since(model: Model, since: Stamp) -> bool {
         .is_none_or(|node| !node.is_responding() || node.sample_started_at().is_some_and(|started| started >= since))
 }
 
-/// Whether every direct standby streams and has replayed `written`, and no write is in flight.
+/// Whether every direct standby streams and has replayed `written`, and no write is in flight. Standbys that stay behind on purpose aren't awaited.
 fn is_caught_up(model: Model, written: Option<Lsn>) -> bool {
     let has_replayed =
         |status: &StandbyStatus| matches!(status.link, LinkStatus::Connected(_)) && status.stages[3] >= written;
-    model.ledger.counts().pending == 0
-        && model.replication_status().iter().filter(|status| status.upstream == model.primary).all(has_replayed)
+    let is_held = |node: &Node| {
+        node.is_at_recovery_target()
+            || node.apply_delay_ms().is_some_and(|ms| Duration::from_millis(ms) >= CATCH_UP_TIMEOUT)
+    };
+    let is_awaited =
+        |status: &&StandbyStatus| status.upstream == model.primary && !model.node(&status.name).is_some_and(is_held);
+    model.ledger.counts().pending == 0 && model.replication_status().iter().filter(is_awaited).all(has_replayed)
 }
 
 const INDENT: &str = "            ";
@@ -273,6 +278,9 @@ impl<'a> ProgressPrinter<'a> {
 fn group_summary(model: Model, report: &Report) -> String {
     let heading = report.group.as_ref().map_or(String::new(), |name| format!("Group {name}\n"));
     let mut text = format!("\n{heading}{}\n", report.writes.summary());
+    if let Some(age) = &report.outdated {
+        text.push_str(&format!("{}. The following was true then; what is lost now is unknown\n", capitalize(age)));
+    }
     if !report.losses.is_empty() {
         text.push_str(&format!("{}\n", report.losses));
     }
@@ -290,6 +298,9 @@ fn group_summary(model: Model, report: &Report) -> String {
         text.push_str(&format_check_counts(report));
     }
     match &model.verification {
+        Some(v) if report.outdated.is_some() => {
+            text.push_str(&format!("{} (at {})\n", v.describe_guarantee(), v.at.format_elapsed()));
+        }
         Some(v) => text.push_str(&format!("{}\n", v.describe_guarantee())),
         None => text.push_str("The nodes were not read, so the durability guarantees were not checked\n"),
     }

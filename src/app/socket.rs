@@ -308,7 +308,8 @@ fn build_command_reply(lab: &Lab, waiting: &PendingCommand) -> Reply {
     let failed = ops.iter().find_map(|id| lab.shared.finished_ops.get(id).cloned().flatten());
     let refused =
         answers.iter().find_map(|a| a.error.as_ref()).map(|(state, text)| format!("SQLSTATE {state}: {text}"));
-    let error = failed.or(refused).or_else(|| guarantee_violation(lab.first_group(), &waiting.command));
+    let error =
+        failed.or(refused).or_else(|| lab.iter().find_map(|group| guarantee_violation(group, &waiting.command)));
     let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "NULL".to_owned());
     let mut rows = Vec::new();
     for answer in answers.into_iter().filter(|a| !a.columns.is_empty()) {

@@ -39,7 +39,7 @@ pub fn may_run_in_background(model: Model, op: &Op) -> bool {
 /// Whether `heal` should undo this fault. A former primary that is down stays as it is.
 fn should_heal_fault(model: Model, fault: &Fault) -> bool {
     match fault {
-        Fault::Rival(_) => false,
+        Fault::Rival(_) | Fault::AtRecoveryTarget(_) => false,
         Fault::Down(n) if model.pending_start_of(n).is_some() => false,
         Fault::Down(n) => model.primary.as_ref() == Some(n) || model.node(n).is_some_and(is_standby),
         Fault::Link(_)

@@ -14,7 +14,7 @@ use crate::drive::link::Network;
 use crate::drive::subscriptions::Subscriptions;
 use crate::drive::workload::Clients;
 use crate::model::lab::messages::Msg;
-use crate::model::nodes::sample::{NodeObservation, Observation};
+use crate::model::nodes::sample::{NodeObservation, Observation, Sample};
 use crate::model::work::comparison::{BenchTarget, ComparisonSubject};
 use crate::model::{NodeName, lock_ignoring_poison};
 use crate::observe::addresses::AddressBook;
@@ -181,12 +181,16 @@ impl<R: Nodes> Context<R> {
 
     /// Samples a node at once, so that the effect of an action is on the screen before the next sample is due.
     pub(super) async fn sample_node(&self, node: &NodeName) {
-        if let Ok(control) = self.control_connection(node)
-            && let Ok(mut sample) = control.sample().await
-        {
-            self.cluster.addresses.resolve(&mut sample);
+        if let Some(sample) = self.read_sample(node).await {
             self.report_observation(node, NodeObservation::Sample(Box::new(sample))).await;
         }
+    }
+
+    /// A node's sample, with its addresses resolved; None if it doesn't answer.
+    pub(super) async fn read_sample(&self, node: &NodeName) -> Option<Sample> {
+        let mut sample = self.control_connection(node).ok()?.sample().await.ok()?;
+        self.cluster.addresses.resolve(&mut sample);
+        Some(sample)
     }
 
     /// Samples all nodes concurrently.

@@ -14,6 +14,7 @@ use crate::drive::subscriptions::failover;
 use crate::drive::{ActionResult, Context, Failure, Operation, Result, link, node};
 use crate::model::NodeName;
 use crate::model::lab::messages::{HandoverResult, Milestone, OpOutput};
+use crate::model::nodes::sample::Sample;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::pg::conf::{self, Upstream};
 use crate::pg::control::Control;
@@ -54,6 +55,8 @@ pub async fn switch_over(
     rule: Option<&SyncRule>,
     standbys: &[NodeName],
 ) -> ActionResult {
+    let kept = |Failure(why)| Failure(format!("{why}; {old} was not stopped, and stays the primary"));
+    require_prompt_replay(&op.lab, node).await.map_err(kept)?;
     node::stop(op, old).await?;
     op.report_progress(Milestone::Stopped).await;
     if let Err(failure) = wait_for_catch_up(op, old, node).await {
@@ -77,6 +80,27 @@ pub async fn switch_over(
     op.steps.record_note(format!("{old}: standby.signal, primary_conninfo to {node}; started"));
     failover::spawn_slot_sync(&op.lab, node);
     finish_handover(op, node, &control, repointed).await
+}
+
+/// Fails unless the standby replays promptly what it has received. The primary's shutdown waits until it has received the rest, but not for replay.
+async fn require_prompt_replay(lab: &Context<impl Nodes>, node: &NodeName) -> Result<()> {
+    let control = lab.control_connection(node)?;
+    let first = control.sample().await?;
+    if let Some(hold) = first.describe_replay_hold(node, CATCH_UP_TIMEOUT.as_millis() as u64) {
+        return Err(Failure(hold));
+    }
+    let has_replayed = |now: &Sample| now.replayed >= Some(first.wal);
+    if has_replayed(&first)
+        || has_replayed(
+            &poll_until_accepted(CATCH_UP_TIMEOUT, CATCH_UP_POLL_INTERVAL, || control.sample(), has_replayed).await?,
+        )
+    {
+        return Ok(());
+    }
+    Err(Failure(format!(
+        "{node} has not replayed within {} s the WAL that it had received",
+        CATCH_UP_TIMEOUT.as_secs()
+    )))
 }
 
 /// Links to the new primary are created during the promotion, to save time.
@@ -134,6 +158,7 @@ async fn finish_handover(
     let sample = control.sample().await?;
     let fork = control.fork_point(sample.timeline).await.ok().flatten();
     op.lab.sample_node(node).await;
+    promotion::report_unlogged_tables(op, node, control).await;
     let names = sample.settings.synchronous_standby_names;
     Ok(OpOutput::HandedOver(HandoverResult { timeline: sample.timeline, fork, names, missed, followed }))
 }

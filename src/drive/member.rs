@@ -62,7 +62,11 @@ async fn create_standby(op: &Operation<impl Runtime>, name: &NodeName, upstream:
     let from = link::open_link_to_upstream(lab, name, upstream).await?;
     let arrivals = link::connection_count(lab, name, upstream);
     let copied = standby::run_postgres_program(op, name, &conf::base_backup_job(&from)).await;
-    copied.map_err(|failure| link::firewall_failure(lab, name, upstream, arrivals).unwrap_or(failure))?;
+    // The program may have failed before it tried to connect, so its own error stays.
+    copied.map_err(|why| match link::firewall_failure(lab, name, upstream, arrivals) {
+        Some(firewall) if why.0.contains("connection to server") => Failure(format!("{why}; {firewall}")),
+        _ => why,
+    })?;
     let needed = lab.control_connection(upstream)?.altered_limit_settings().await?;
     let files = standby::build_config_files(lab, name, &from, &needed)?;
     op.steps.record_written_files(name, &files);

@@ -5,6 +5,7 @@ pub(crate) mod disk;
 pub(super) mod lifecycle;
 pub mod limits;
 pub(super) mod node;
+pub mod recovery;
 pub(super) mod roles;
 pub mod sample;
 pub mod setup;

@@ -13,6 +13,7 @@ pub mod missing_wal;
 pub mod node_rows;
 pub(crate) mod read_routing;
 pub mod readers;
+mod reading_age;
 pub mod shop;
 pub mod verdict;
 pub(crate) mod write_results;

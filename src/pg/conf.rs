@@ -216,12 +216,18 @@ pub fn standby_files(
     vec![overrides_file(lab), auto_conf, passfile(&passwords.replication), data_dir_file("standby.signal", "")]
 }
 
+/// The settings after this line of `postgresql.auto.conf` are not the server's own.
+const TEMPORARY: &str = "# Only while the lab reads this server:";
+
 /// The files of a server that is started only to be read: a standby without an upstream, for the lab's own connections. Whatever its history, it
 /// never becomes a primary. It stays on its own timeline: after it began to follow another one, it may have that one's history file, and would
-/// refuse to start ("requested timeline ... is not a child", facts).
+/// refuse to start ("requested timeline ... is not a child", facts). It replays all its WAL, without a delay or a recovery target.
 pub fn isolated_standby_files(node: &NodeName, lab_settings: &[Setting], node_settings: &[Setting]) -> Vec<NodeFile> {
-    let auto_conf =
-        auto_conf(node, &(setting_lines(node_settings) + &setting_line("recovery_target_timeline", "current")));
+    let no_target =
+        ["", "_lsn", "_name", "_time", "_xid"].map(|kind| setting_line(&format!("recovery_target{kind}"), ""));
+    let own_timeline = setting_line("recovery_target_timeline", "current");
+    let temporary = [own_timeline, setting_line("recovery_min_apply_delay", "0"), no_target.concat()].concat();
+    let auto_conf = auto_conf(node, &format!("{}{TEMPORARY}\n{temporary}", setting_lines(node_settings)));
     vec![
         data_dir_file("standby.signal", ""),
         overrides_file(lab_settings),
@@ -249,7 +255,7 @@ pub fn parse_own_settings(auto_conf: &str) -> Vec<Setting> {
         let value = inside.replace("''", "'").replace("\\\\", "\\");
         Setting::new(name.trim(), &value).ok()
     };
-    // The last is what [`isolated_standby_files`] adds for a while: left behind, it would keep a standby from ever following a promotion.
+    // The last would keep a standby from ever following a promotion.
     let ours = [
         "cluster_name",
         "primary_conninfo",
@@ -257,7 +263,12 @@ pub fn parse_own_settings(auto_conf: &str) -> Vec<Setting> {
         "wal_retrieve_retry_interval",
         "recovery_target_timeline",
     ];
-    auto_conf.lines().filter_map(setting).filter(|s| !ours.contains(&s.name())).collect()
+    auto_conf
+        .lines()
+        .take_while(|line| *line != TEMPORARY)
+        .filter_map(setting)
+        .filter(|s| !ours.contains(&s.name()))
+        .collect()
 }
 
 /// A server's own settings, where numbers that a standby may not have lower than its primary are at least as high as in `needed`.

@@ -208,6 +208,11 @@ pub fn is_stuck_connecting_to(port: u16) -> String {
     )
 }
 
+/// A row if this standby has no WAL receiver, and its startup process waits for a pause or a delay to end.
+pub const HELD_WITHOUT_RECEIVER: &str = "\
+SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'startup' AND wait_event IN ('RecoveryPause', 'RecoveryApplyDelay')
+    AND NOT EXISTS (SELECT FROM pg_stat_get_wal_receiver() w WHERE w.status IN ('starting', 'streaming', 'restarting'))";
+
 /// The system identifier of the server's cluster.
 pub const SYSTEM_IDENTIFIER: &str = "SELECT system_identifier FROM pg_control_system()";
 
@@ -224,9 +229,13 @@ SELECT (SELECT system_identifier FROM pg_control_system()),
 
 /// The `synchronous_commit` of new sessions (this session has set its own). It costs 0.5 ms, because it goes through all settings: it is read at
 /// connect and after a reload. Not from the view `pg_settings`, whose definition a server that has just started would have to read first.
-/// With it comes where a standby streams from.
+/// With it come where a standby streams from, its delay and its recovery target.
 pub(super) const DEFAULT_SYNCHRONOUS_COMMIT: &str = "\
-SELECT reset_val, current_setting('primary_conninfo'), current_setting('primary_slot_name'), current_setting('cluster_name')
+SELECT reset_val, current_setting('primary_conninfo'), current_setting('primary_slot_name'), current_setting('cluster_name'),
+    current_setting('recovery_min_apply_delay'),
+    (SELECT ARRAY[target, current_setting(target), current_setting('recovery_target_action')]
+        FROM unnest('{recovery_target,recovery_target_lsn,recovery_target_name,recovery_target_time,recovery_target_xid}'::text[]) target
+        WHERE current_setting(target) <> '' LIMIT 1)
 FROM pg_show_all_settings() WHERE name = 'synchronous_commit'";
 
 pub(super) const HAS_TABLES: &str = "SELECT to_regclass('replab.marker') IS NOT NULL";
@@ -423,6 +432,12 @@ pub(super) fn read_timeline_history(timeline: u32) -> String {
          WHERE line ~ '^[0-9]'"
     )
 }
+
+/// The unlogged tables of this database.
+pub(super) const UNLOGGED_TABLES: &str = "\
+SELECT format('%s%I', nullif(relnamespace::regnamespace::text, 'public') || '.', relname) FROM pg_class
+WHERE relpersistence = 'u' AND relkind = 'r' ORDER BY 1";
+pub(super) const OTHER_DATABASES: &str = "SELECT datname::text FROM pg_database WHERE datallowconn AND NOT datistemplate AND datname <> current_database() ORDER BY 1";
 
 /// A row on a standby.
 pub(super) const IN_RECOVERY: &str = "SELECT 1 WHERE pg_is_in_recovery()";

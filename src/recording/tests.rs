@@ -30,6 +30,7 @@ pub(super) fn brought_up_message(id: u64) -> Msg {
         postgres: "18.6".into(),
         system_identifier: 7,
         others: Vec::new(),
+        samples: Vec::new(),
         platform: Platform::default(),
     };
     Msg::Done(OpId(id), OpOutcome { result: Ok(up), steps: Vec::new() })

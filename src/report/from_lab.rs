@@ -51,6 +51,7 @@ impl Report {
             (report.writes.lost, report.lost_ids) = (read.lost, read.lost_ids.clone());
             (report.writes.stranded, report.stranded_ids) = (read.stranded, read.stranded_ids.clone());
             report.read_at_ms = Some(read.at.0 / 1_000);
+            report.outdated = model.describe_outdated_reading();
             report.nodes = read.nodes.iter().map(node_report).collect();
             report.sides = read.sides.iter().map(split_brain_side_report).collect();
         }
@@ -79,6 +80,7 @@ impl Report {
             findings: groups.iter().flat_map(|r| r.findings.iter().map(|text| prefix_with_group(r, text))).collect(),
             losses: losses.collect::<Vec<_>>().join("; "),
             writes: groups.iter().map(|r| r.writes).fold(WriteTotals::default(), sum),
+            outdated: groups.iter().find_map(|r| Some(prefix_with_group(r, r.outdated.as_ref()?))),
             error: groups.iter().find_map(|r| r.error.clone()),
             acked_ids: WriteIds::new(),
             lost_ids: WriteIds::new(),
@@ -153,6 +155,7 @@ fn handover_report(h: &Handover) -> HandoverReport {
         from: from.to_owned(),
         split: h.phase_times(),
         failed: h.failed.clone(),
+        unlogged_tables: h.unlogged_tables.clone(),
     }
 }
 

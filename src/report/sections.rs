@@ -90,7 +90,11 @@ pub(super) fn build_document(report: &Report, lab: &Lab) -> ReportDocument {
 
 fn lab_durability_verdict(lab: &Lab) -> (Tone, String) {
     let of = |model: Model| {
-        let (tone, text) = durability_verdict(model.verification.as_ref());
+        let (mut tone, mut text) = durability_verdict(model.verification.as_ref());
+        if let Some(age) = model.describe_outdated_reading() {
+            tone = if tone == Tone::Good { Tone::Warn } else { tone };
+            text = format!("{text}, as far as known: {age}");
+        }
         (tone, model.group_name.as_ref().map_or(text.clone(), |group| format!("{group}: {text}")))
     };
     let (tones, texts): (Vec<Tone>, Vec<String>) = lab.iter().map(of).unzip();

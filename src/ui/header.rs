@@ -187,7 +187,7 @@ fn is_shown_elsewhere(text: &str, screen: &ScreenLayout, model: Model) -> bool {
     let waits = ["commit waits", "commits wait"].iter().any(|words| text.contains(words));
     let mut running = model.shared.ops.values().filter_map(|op| op.command.as_ref());
     let runs = running.any(|command| text.ends_with(&command.to_string()));
-    runs || model.faults().iter().any(same)
+    runs || model.lab_faults().iter().any(same)
         || (waits && model.has_blocked_commits() && screen.pane(Panel::Commits).is_some())
 }
 
@@ -290,17 +290,16 @@ fn describe_election(model: Model) -> Option<String> {
 
 /// As many badges as fit into the given width; with the number of the others, they take at most `left` columns.
 fn fault_badges(model: Model, theme: &Theme, badges_width: usize, max_total_width: usize) -> Vec<Span<'static>> {
-    let faults = model.faults();
+    let faults = model.lab_faults();
     if faults.is_empty() {
-        // Another group may have faults.
-        let whose = model.group_name.as_ref().map_or(String::new(), |group| format!(" in {group}"));
-        let none = span!(theme.dim; "no faults{whose}  ");
+        let none = span!(theme.dim; "no faults  ");
         return if model.shared.stage == LabStage::Live { vec![none] } else { Vec::new() };
     }
     let mut spans = Vec::new();
     // A split brain has a badge of its own.
-    let split = model.split_brain_primaries().is_some();
-    let faults: Vec<&Fault> = faults.iter().filter(|fault| !split || !matches!(fault, Fault::Rival(_))).collect();
+    let split = model.split_brain_primaries().unwrap_or_default();
+    let is_in_split = |fault: &Fault| matches!(fault, Fault::Rival(node) if split.contains(&node));
+    let faults: Vec<&Fault> = faults.iter().filter(|fault| !is_in_split(fault)).collect();
     for (i, fault) in faults.iter().enumerate() {
         let noticed = model.ms_until_fault_noticed(fault).filter(|_| badges_width >= 60);
         let noticed =
@@ -326,6 +325,7 @@ fn fault_style(fault: &Fault, theme: &Theme) -> Style {
     match fault {
         Fault::Link(LinkFault { kind: LinkFaultKind::Slow(_) | LinkFaultKind::Throttle(_), .. })
         | Fault::Frozen(_)
+        | Fault::AtRecoveryTarget(_)
         | Fault::ReplayPaused(_) => theme.badge_warn,
         Fault::Link(_)
         | Fault::Isolated(_)

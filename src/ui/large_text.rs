@@ -65,7 +65,7 @@ fn default_sentence(model: Model, view: &View) -> (String, Style) {
         let text = format!("{} {}{whom}", count_with_noun(count, "commit"), singular_or_plural(count, "waits", "wait"));
         return (text, theme.warn);
     }
-    if let Some(fault) = model.faults().first() {
+    if let Some(fault) = model.lab_faults().first() {
         return (capitalize(node_badge::fault(fault).split_once(' ').map_or("", |(_, text)| text)), theme.warn);
     }
     match model.verification.as_ref().and_then(Verification::count_writes_on_no_node) {

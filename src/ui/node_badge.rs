@@ -28,7 +28,9 @@ pub(super) fn badge_for_node(model: Model, node: &Node, theme: &Theme) -> NodeBa
             None => face("◌", "starting", theme.dim),
             Some(s) if s.role == Role::Primary => face("◆", "primary", theme.primary),
             Some(_) if model.describe_pausing_shortfall(&node.name).is_some() => face("◇", "no replay", theme.bad),
+            Some(_) if node.is_at_recovery_target() => face("◇", "at target", theme.warn),
             Some(s) if s.replay_paused => face("◇", "paused", theme.warn),
+            Some(s) if s.apply_delay_ms().is_some() => face("◇", "delayed", theme.standby),
             Some(_) => face("◇", "standby", theme.standby),
         },
     }
@@ -52,6 +54,7 @@ pub(super) fn fault(fault: &Fault) -> String {
         Fault::Down(n) => format!("✖ {n} is down"),
         Fault::Rival(n) => format!("◆ {n} is a primary too"),
         Fault::ReplayStopped(n, why) => format!("▲ {n} stopped replaying: {why}"),
+        Fault::AtRecoveryTarget(n) => format!("▲ {n} is paused at its recovery target"),
         Fault::ReplayPaused(n) => format!("▲ replay on {n} is paused"),
     }
 }

@@ -8,6 +8,7 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
 use crate::model::basics::terms::{Stream, SyncState, WalStatus};
+use crate::model::nodes::recovery::format_delay;
 use crate::model::nodes::slots::Slot;
 use crate::model::replication::status::{LinkStatus, StandbyStatus};
 use crate::model::{Lsn, Model, Node, NodeName};
@@ -118,7 +119,15 @@ fn warning_line(model: Model, standby: &NodeName, width: u16, theme: &Theme) -> 
             format!("another connection is also named {}: either one may confirm a commit", node.application_name());
         return Some(prose::clipped_line(&text, theme.warn, usize::from(width)));
     }
-    slot_warning_line(&model.slot_of(node)?, width, theme)
+    let slot = model.slot_of(node).and_then(|slot| slot_warning_line(&slot, width, theme));
+    slot.or_else(|| Some(prose::clipped_line(&describe_recovery_settings(node)?, theme.info, usize::from(width))))
+}
+
+/// Why a standby stays behind on purpose.
+fn describe_recovery_settings(node: &Node) -> Option<String> {
+    let stops = if node.is_at_recovery_target() { "paused at" } else { "replays until" };
+    let target = node.recovery_target().map(|target| format!("{stops} {target}"));
+    target.or_else(|| Some(format!("delayed: recovery_min_apply_delay = {}", format_delay(node.apply_delay_ms()?))))
 }
 
 fn slot_warning_line(slot: &Slot, width: u16, theme: &Theme) -> Option<Line<'static>> {

@@ -48,6 +48,7 @@ impl SubscriptionArrow {
         };
         let word = match (subscription.state, subscription.age_us) {
             _ if cut => "cut".to_owned(),
+            _ if subscription.waits_for_publisher() => format!("{} is down", subscription.publisher),
             (State::Silent, Some(age)) => format!("silent {}", metrics::format_micros(age)),
             (state, _) => state.word().to_owned(),
         };

@@ -140,6 +140,7 @@ fn hostile() -> Vec<Vec<u8>> {
         postgres: hostile.into(),
         system_identifier: 7,
         others: Vec::new(),
+        samples: Vec::new(),
         platform: Platform::default(),
     };
     let done =

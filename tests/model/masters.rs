@@ -470,3 +470,50 @@ fn a_learner_goes_to_the_group_first() {
     assert!(elsewhere.contains("select a server of b with the arrow keys, press s and choose it there"), "{elsewhere}");
     assert!(there.contains("Your turn  press S, or type :sync"), "{there}");
 }
+
+#[test]
+fn dead_publisher_is_not_blamed_for_another_subscriptions_conflict() {
+    let mut lab = masters(4, 0);
+    lab.command_ok("kill c");
+    let line = |severity: &str, text: &str| LogLine { severity: severity.into(), text: text.into() };
+    for round in 1..=4 {
+        let context = "processing remote data for replication origin \"pg_b_to_d\" in transaction 7, finished at 0/64";
+        let lines = vec![
+            line("ERROR", "could not connect to the publisher: connection refused"),
+            line("ERROR", "conflict detected on relation \"replab.items\": conflict=insert_exists"),
+            line("CONTEXT", context),
+        ];
+        lab.msg(Msg::Observed(Observation::Node(name("d"), NodeObservation::Log(lines))));
+        let row = |from: &str| {
+            let (name, errors) = (format!("{from}_to_d"), if from == "a" { 0 } else { round });
+            let (origin, running) = (format!("pg_{name}"), from == "a" || round % 2 == 0);
+            SubscriptionRow { origin, name, enabled: true, running, errors, ..Default::default() }
+        };
+        let beats_us = [(0, 1_000), (1, 9_000_000), (2, 9_000_000)].into();
+        let found = SubscriberSample { rows: ["a", "b", "c"].map(row).into(), counts_conflicts: true, beats_us };
+        lab.msg(Msg::Observed(Observation::Node(name("d"), NodeObservation::Subscriptions(found))));
+        lab.wait_ms(600);
+    }
+    let to_d = lab.model.group_at(3).incoming_subscriptions();
+    let errors: Vec<_> =
+        to_d.map(|status| (status.from.as_str(), status.stuck_at.is_some(), status.last_error.is_some())).collect();
+    assert_eq!(errors, [("a", false, false), ("b", true, true), ("c", false, false)]);
+    assert_eq!(lab.log_count("d receives nothing from c: c is down"), 1);
+    assert!(!lab.logged("a change of c") && !lab.logged("no worker for the changes from c"));
+}
+
+#[test]
+fn header_and_heal_cover_all_groups() {
+    let mut lab = masters(4, 0);
+    lab.command_ok("kill c");
+    for group in 0..4 {
+        let mut view = View { group, ..view() };
+        let drawn = picture(&lab.model, &view, (80, 24));
+        assert!(drawn.lines().nth(1).unwrap().contains("c is down"), "{drawn}");
+        let intents = crate::screens::press(&mut view, &lab.model, Key::Char('B'));
+        assert!(intents.into_iter().any(|intent| matches!(intent, Intent::Command(c) if c.to_string() == "heal")));
+    }
+    let effects = lab.command("heal");
+    assert!(effects.iter().any(|e| matches!(e, Effect::Run(_, Action::Power(_, node)) if *node == name("c"))));
+    assert_eq!(lab.log_count("heal"), 1, "neither once for each group, nor \"no fault to heal\"");
+}

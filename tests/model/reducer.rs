@@ -8,6 +8,7 @@ mod handovers;
 mod histories;
 mod names;
 mod pauses;
+mod recovery;
 mod refusals;
 mod rejoin;
 mod repointing;

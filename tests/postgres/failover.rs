@@ -2,6 +2,7 @@
 
 mod connection_limit;
 mod histories;
+mod recovery;
 mod rejoin;
 mod standbys;
 mod switchovers;

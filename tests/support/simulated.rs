@@ -23,6 +23,7 @@ pub fn brought_up(identifiers: impl IntoIterator<Item = u64>) -> OpOutput {
         postgres: "18.6".into(),
         system_identifier: all.next().unwrap(),
         others: all.collect(),
+        samples: Vec::new(),
         platform: Platform::default(),
     }
 }

@@ -35,6 +35,7 @@ pub async fn promote_manually(op: &Operation<impl Nodes>, node: &NodeName) -> Ac
     let after = sample_until(&control, PROMOTE_TIMEOUT, is_promoted).await?;
     detach_from_upstream(&op.lab, node);
     op.lab.sample_node(node).await;
+    report_unlogged_tables(op, node, &control).await;
     Ok(OpOutput::Promoted {
         timeline: after.timeline,
         fork: control.fork_point(after.timeline).await.ok().flatten(),
@@ -79,6 +80,17 @@ pub async fn promote(
 pub async fn report_writable(op: &Operation<impl Nodes>, node: &NodeName) {
     op.report_progress(Milestone::Open(node.clone())).await;
     detach_from_upstream(&op.lab, node);
+}
+
+/// Reports the unlogged tables of a node that was just promoted: they are all empty (manual, CREATE TABLE, UNLOGGED).
+pub async fn report_unlogged_tables(op: &Operation<impl Nodes>, node: &NodeName, control: &Control) {
+    match control.unlogged_tables().await {
+        Ok(tables) if tables.is_empty() => {}
+        Ok(tables) => op.report_progress(Milestone::UnloggedTables(node.clone(), tables)).await,
+        Err(why) => {
+            op.steps.record_note(format!("{node}: unknown whether unlogged tables have lost their rows: {why}"))
+        }
+    }
 }
 
 fn detach_from_upstream(lab: &Context<impl Nodes>, node: &NodeName) {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 use crate::drive::Context;
-use crate::drive::link::{LinkEnds, firewall_hint};
+use crate::drive::link::{LinkEnds, find_link_between, firewall_hint};
 use crate::model::NodeName;
 use crate::model::nodes::sample::NodeObservation;
 use crate::observe::{skipping_interval, tick_unless_stopped};
@@ -83,6 +83,12 @@ async fn check_links(lab: &Context<impl Nodes>, all: &mut BTreeMap<LinkEnds, Lin
             }
         }
     }
+}
+
+/// Whether a standby has been trying for a while to connect to its relay. One that doesn't try says nothing about firewalls.
+pub async fn is_connecting_to_relay(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> bool {
+    let Some(port) = find_link_between(lab, standby, upstream).map(|link| link.relay.port()) else { return false };
+    is_connecting_to_port(lab, standby, port).await
 }
 
 async fn is_connecting_to_port(lab: &Context<impl Nodes>, standby: &NodeName, port: u16) -> bool {

@@ -8,12 +8,15 @@ use crate::drive::polling::{POLL_INTERVAL, poll_until_true};
 use crate::drive::subscriptions::failover;
 use crate::drive::{Context, Failure, Operation, Result, link};
 use crate::model::NodeName;
+use crate::model::nodes::sample::NodeObservation;
 use crate::pg::conf::{self, Setting, Upstream};
 use crate::pg::control::Control;
 use crate::pg::sql;
 use crate::runtime::{NodeFile, NodeJob, Nodes, Provision};
 
 pub const STREAM_TIMEOUT: Duration = Duration::from_secs(30);
+/// A standby that doesn't stream yet is asked at this interval whether its replay is held.
+const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const CONNINFO: &str = "primary_conninfo";
 const SLOT_NAME: &str = "primary_slot_name";
 pub const RETRY_INTERVAL: &str = "wal_retrieve_retry_interval";
@@ -95,6 +98,7 @@ pub async fn drop_slot(control: &Control, slot: &str) -> Result<()> {
     }
 }
 
+/// Waits until a standby streams. The error names a cause only if the standby shows it.
 pub async fn wait_for_streaming(
     lab: &Context<impl Nodes>,
     standby: &NodeName,
@@ -102,12 +106,34 @@ pub async fn wait_for_streaming(
     limit: Duration,
 ) -> Result<()> {
     let (control, streams) = (lab.control_connection(upstream)?, sql::streams_through_slot(standby.as_str()));
-    let arrivals = link::connection_count(lab, standby, upstream);
-    if poll_until_true(limit, POLL_INTERVAL, || control.has_row(&streams)).await? {
-        return Ok(());
+    let (arrivals, end) = (link::connection_count(lab, standby, upstream), Instant::now() + limit);
+    loop {
+        if poll_until_true(HOLD_CHECK_INTERVAL, POLL_INTERVAL, || control.has_row(&streams)).await? {
+            return Ok(());
+        }
+        if let Some(hold) = hold_before_streaming(lab, standby, limit).await {
+            return Err(Failure(format!(
+                "PostgreSQL connects only after it has replayed the WAL that it has, and {hold}"
+            )));
+        }
+        if Instant::now() >= end {
+            break;
+        }
     }
-    Err(link::firewall_failure(lab, standby, upstream, arrivals)
-        .unwrap_or_else(|| stream_timeout_error(standby, upstream, limit)))
+    let is_trying = link::firewall_check::is_connecting_to_relay(lab, standby, upstream).await;
+    let firewall = link::firewall_failure(lab, standby, upstream, arrivals).filter(|_| is_trying);
+    Err(firewall.unwrap_or_else(|| stream_timeout_error(standby, upstream, limit)))
+}
+
+/// What keeps a standby from starting a WAL receiver within `limit`: its startup process does that, once it needs more WAL.
+async fn hold_before_streaming(lab: &Context<impl Nodes>, standby: &NodeName, limit: Duration) -> Option<String> {
+    if !lab.control_connection(standby).ok()?.has_row(sql::HELD_WITHOUT_RECEIVER).await.ok()? {
+        return None;
+    }
+    let sample = lab.read_sample(standby).await?;
+    let hold = sample.describe_replay_hold(standby, limit.as_millis() as u64)?;
+    lab.report_observation(standby, NodeObservation::Sample(Box::new(sample))).await;
+    Some(hold)
 }
 
 pub fn stream_timeout_error(standby: &NodeName, upstream: &NodeName, limit: Duration) -> Failure {

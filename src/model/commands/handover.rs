@@ -36,7 +36,7 @@ spellings! {
     HandoverCommand;
     "promote" "NODE" "promote a standby (plain PostgreSQL: the rule is not carried over)":
         [node] => Promote(node);
-    "switchover" "NODE" "planned switchover to NODE: no writes are lost, and the rule is carried over":
+    "switchover" "NODE" "planned switchover to NODE: only unlogged tables lose rows, and the rule is carried over":
         [node] => Switchover(node);
     "failover" "[allow-loss]" "promote the most advanced standby once enough respond; allow-loss: don't wait for a quorum":
         [] => Failover { allow_loss: false };

@@ -1,15 +1,13 @@
 //! Checks commands, registers them as operations and turns them into effects. If an outdated sample would refuse a command wrongly, the
 //! command waits for the next sample.
 
-use crate::model::commands::action::Action;
 use crate::model::commands::admit::{admit_by_latest_samples, needs_fresh_sample};
 use crate::model::commands::handler::{self, Started, ValidationResult};
-use crate::model::commands::{Command, CommandOrigin, NodeCommand, PowerAction};
+use crate::model::commands::{Command, CommandOrigin, heal};
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::Effect;
 use crate::model::lessons::script::Script;
-use crate::model::network::links::Links;
-use crate::model::{Fault, Group, Model, ModelMut, Node, NodeName, Op, OpId};
+use crate::model::{Model, ModelMut, Op, OpId};
 
 /// What a command started: the operations to wait for (none if it is done already), and the effects.
 pub type Accepted = (Vec<OpId>, Vec<Effect>);
@@ -84,7 +82,7 @@ pub fn start_admitted_command(
     origin: CommandOrigin,
 ) -> Result<Accepted, String> {
     if command == Command::HEAL {
-        return heal_all(model, origin);
+        return heal::heal_all(model, origin);
     }
     let handler = handler::handler_of(&command);
     let action = match handler.start(model, origin)? {
@@ -113,111 +111,4 @@ pub fn start_admitted_command(
     model.shared.ops.insert(id, op);
     effects.push(Effect::Run(id, action));
     Ok((vec![id], effects))
-}
-
-/// `heal`: each fault by its own command. A former primary that is down stays down: started, it would be a second one.
-fn heal_all(model: &mut ModelMut, origin: CommandOrigin) -> Result<Accepted, String> {
-    let fixes: Vec<Command> = model
-        .view()
-        .faults()
-        .into_iter()
-        .filter_map(|fault| match fault {
-            Fault::Frozen(n) => Some(PowerAction::Thaw.command_for(n)),
-            Fault::ReplayStopped(n, _) => Some(NodeCommand::Raise(n).into()),
-            // A setting is too low: resumed, replay would stop again.
-            Fault::ReplayPaused(n) if model.has_setting_below_primary(&n) => Some(NodeCommand::Raise(n).into()),
-            Fault::ReplayPaused(n) => Some(NodeCommand::ResumeReplay(n).into()),
-            Fault::Link(_) | Fault::Isolated(_) | Fault::CutOff(_) | Fault::Rival(_) => None,
-            Fault::Down(n) if model.view().pending_start_of(&n).is_some() => None,
-            Fault::Down(n) if model.restarts_as_standby(&n) && model.has_setting_below_primary(&n) => {
-                Some(NodeCommand::Raise(n).into())
-            }
-            Fault::Down(n) => (model.primary.as_ref() == Some(&n) || model.restarts_as_standby(&n))
-                .then(|| PowerAction::Start.command_for(n)),
-        })
-        .collect();
-    model.log(origin.into(), Tone::Plain, "heal");
-    let entry = model.shared.journal.total_entries_written().checked_sub(1);
-    report_orphaned_standbys(model);
-    report_former_primaries(model);
-    if model.view().faults().is_empty() {
-        model.log(Actor::Lab, Tone::Plain, "there is no fault to heal");
-    }
-    let (mut ids, mut effects, mut refused) = (Vec::new(), Vec::new(), None);
-    if !model.shared.links.is_healthy() {
-        model.shared.links = Links::default();
-        ids.push(model.register_op(Some(Command::HEAL), CommandOrigin::Lab));
-        if let Some(op) = model.shared.ops.get_mut(&ids[0]) {
-            op.entry = entry;
-        }
-        effects.push(Effect::Run(ids[0], Action::Links(Links::default())));
-    }
-    for fix in fixes {
-        // The other commands have started: one that is refused must not end them.
-        match start_or_defer_command(model, fix.clone(), CommandOrigin::Lab) {
-            Ok((more, work)) => {
-                ids.extend(more);
-                effects.extend(work);
-            }
-            Err(why) => {
-                model.log(Actor::Lab, Tone::Bad, format!("{fix}: {why}"));
-                refused = Some(why);
-            }
-        }
-    }
-    refused.filter(|_| ids.is_empty()).map_or(Ok((ids, effects)), Err)
-}
-
-/// Says why `heal` leaves each former primary as it is.
-fn report_former_primaries(model: &mut ModelMut) {
-    for fault in model.view().faults() {
-        let (Fault::Down(n) | Fault::Rival(n)) = &fault else { continue };
-        if model.view().pending_start_of(n).is_some() {
-            continue;
-        }
-        let text = if matches!(fault, Fault::Rival(_)) {
-            format!("{n} remains a second primary: `fence {n}` ends it, `rejoin {n}` then makes it a standby")
-        } else if model.primary.as_ref() != Some(n) && !model.restarts_as_standby(n) {
-            format!(
-                "{n} stays down: it was a primary, and starting it would create a second one; `rejoin {n}` makes it a standby"
-            )
-        } else {
-            continue;
-        };
-        model.log(Actor::Lab, Tone::Warn, text);
-    }
-}
-
-/// Says how a standby whose upstream is down for good can follow the current primary.
-fn report_orphaned_standbys(model: &mut ModelMut) {
-    let Some(primary) = model.primary.clone() else { return };
-    let is_lost = |name: &NodeName| {
-        *name != primary
-            && model.view().pending_start_of(name).is_none()
-            && model.node(name).is_some_and(|n| n.is_down() && !model.restarts_as_standby(name))
-    };
-    let is_rejoining = |name: &NodeName| model.view().pending_start_of(name).is_some();
-    let orphans = model
-        .nodes
-        .iter()
-        .filter(|n| n.is_responding() && !is_rejoining(&n.name) && n.upstream.as_ref().is_some_and(is_lost));
-    let texts: Vec<String> = orphans
-        .filter_map(|n| {
-            Some(format!("{0} still follows {1}, which is down: `follow {0} {primary}`", n.name, n.upstream.as_ref()?))
-        })
-        .collect();
-    for text in texts {
-        model.log(Actor::Lab, Tone::Warn, text);
-    }
-}
-
-impl Group {
-    fn has_setting_below_primary(&self, name: &NodeName) -> bool {
-        self.node(name).is_some_and(|n| !self.setting_shortfalls(n).is_empty())
-    }
-
-    /// Whether a node that is down rejoins as a standby when started: it was one at its last sample.
-    fn restarts_as_standby(&self, name: &NodeName) -> bool {
-        self.node(name).is_some_and(Node::is_standby)
-    }
 }

@@ -29,6 +29,8 @@ pub struct Election<'a> {
     /// All standbys of the lab, in the order they are shown.
     pub standbys: &'a [NodeName],
     pub answers: &'a [PollAnswer],
+    /// Standbys that stay behind on purpose. One is elected only if it has more WAL than all others.
+    pub delayed: &'a [NodeName],
 }
 
 /// The result of an election.
@@ -87,11 +89,14 @@ impl Election<'_> {
         (have < need).then(|| describe_missing_quorum(have, need))
     }
 
-    /// The most advanced; of equals one that the rule lists, then the first shown.
+    /// The most advanced; of equals an undelayed one, then one that the rule lists, then the first shown.
     fn most_advanced_standby(&self) -> Option<&NodeName> {
         let order = |a: &PollAnswer| std::cmp::Reverse(self.standbys.iter().position(|n| *n == a.node));
         let is_listed = |a: &PollAnswer| self.rule.is_some_and(|rule| rule.matches_standby(a.node.as_str()));
-        self.answers.iter().max_by_key(|a| (a.timeline, a.wal, is_listed(a), order(a))).map(|a| &a.node)
+        self.answers
+            .iter()
+            .max_by_key(|a| (a.timeline, a.wal, !self.delayed.contains(&a.node), is_listed(a), order(a)))
+            .map(|a| &a.node)
     }
 
     /// The names that count: those of the rule, or every standby for `*`.
@@ -145,7 +150,7 @@ mod tests {
         let rule: SyncRule = rule.parse().unwrap();
         let standbys: Vec<NodeName> = (1..=standbys).map(name).collect();
         let answers: Vec<PollAnswer> = answers.iter().map(|(n, wal)| answer(*n, *wal)).collect();
-        Election { rule: Some(&rule), standbys: &standbys, answers: &answers }.elect(allow_loss)
+        Election { rule: Some(&rule), standbys: &standbys, answers: &answers, delayed: &[] }.elect(allow_loss)
     }
 
     fn shown(choice: &ElectionResult) -> String {
@@ -188,8 +193,9 @@ mod tests {
     fn primary_in_rule_need_not_answer() {
         let rule: SyncRule = "any 1 (p, s1, s2)".parse().unwrap();
         let (rule, standbys) = (rule.effective_on("p"), [name(1), name(2)]);
-        let election =
-            |answers: &[PollAnswer]| shown(&Election { rule: Some(&rule), standbys: &standbys, answers }.elect(false));
+        let election = |answers: &[PollAnswer]| {
+            shown(&Election { rule: Some(&rule), standbys: &standbys, answers, delayed: &[] }.elect(false))
+        };
         assert_eq!(election(&[answer(1, 3), answer(2, 9)]), "s2");
         assert_eq!(election(&[answer(2, 9)]), "1 of 2, waits for s1");
     }
@@ -198,7 +204,7 @@ mod tests {
     fn later_timeline_wins_regardless_of_lsn() {
         let rule = SyncRule::Off;
         let answers = [answer(1, 99), PollAnswer { timeline: 2, ..answer(2, 5) }];
-        let election = Election { rule: Some(&rule), standbys: &[name(1), name(2)], answers: &answers };
+        let election = Election { rule: Some(&rule), standbys: &[name(1), name(2)], answers: &answers, delayed: &[] };
         assert_eq!(shown(&election.elect(false)), "s2");
         let election = Election { rule: None, ..election };
         assert!(shown(&election.elect(false)).contains("doesn't understand"));
@@ -222,7 +228,7 @@ mod tests {
             }
             let standbys: Vec<NodeName> = (1..=n).map(name).collect();
             let answers: Vec<PollAnswer> = (0..n).filter(|i| answering >> i & 1 == 1).map(|i| answer(i + 1, wal[i])).collect();
-            let election = Election { rule: Some(&rule), standbys: &standbys, answers: &answers };
+            let election = Election { rule: Some(&rule), standbys: &standbys, answers: &answers, delayed: &[] };
             match election.elect(loss) {
                 ElectionResult::Elected { node, loss_risk: None } => {
                     let i = standbys.iter().position(|s| *s == node).unwrap();

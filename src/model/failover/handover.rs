@@ -89,6 +89,9 @@ pub struct Handover {
     /// Why the new primary may lack writes under a durability guarantee, if so.
     #[serde(rename = "doubt")]
     pub loss_risk: Option<String>,
+    /// The unlogged tables, which are empty on the new primary.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unlogged_tables: Vec<String>,
 }
 
 /// The phases in milliseconds, each from the end of the one before; None if not reached.

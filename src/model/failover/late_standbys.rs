@@ -2,6 +2,7 @@
 
 use crate::model::commands::{Command, MemberCommand, PrimaryEffect, ProcessEffect};
 use crate::model::lab::journal::{Actor, Tone};
+use crate::model::nodes::roles;
 use crate::model::{Model, ModelMut, Node, NodeName};
 
 /// Remembers and reports standbys that still follow the old primary. `missed`: those that couldn't be repointed or didn't follow in time, and why.
@@ -19,6 +20,12 @@ pub fn record_unrepointed_standbys(
             (None, Some(node)) if node.is_down() => "it is down",
             (None, _) => "it didn't answer",
         };
+        if model.node(&name).and_then(Node::source).is_some_and(|source| source.peer.node.as_ref() == Some(new)) {
+            let text = format!("{name} is repointed to {new}, but doesn't stream yet: {why}");
+            model.log(Actor::Lab, Tone::Warn, text);
+            roles::set_upstream(model, &name, Some(new));
+            continue;
+        }
         let text = format!("{name} still follows {old} ({why}); it will be repointed to {new} as soon as it answers");
         model.log(Actor::Lab, Tone::Warn, text);
         model.late_standbys.insert(name, old.clone());

@@ -10,6 +10,7 @@ use crate::model::failover::handover::{Handover, HandoverKind, PollPurpose};
 use crate::model::failover::promotion::prepare_writer;
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::Effect;
+use crate::model::nodes::recovery::format_delay;
 use crate::model::nodes::sample::NodeState;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::{ExactStep, Model, ModelMut, Node, NodeName, Op, OpId, Stamp};
@@ -230,8 +231,19 @@ pub fn on_poll_result(
         model.seen_on(&answer.node, answer.timeline);
     }
     let (rule, standbys) = (model.sync_rule_without_primary(), election_candidates(model.view()));
-    let election = Election { rule: rule.as_ref(), standbys: &standbys, answers };
-    match election.elect(allow_loss) {
+    let (received, delayed) = (answers, model.standbys_that_stay_behind());
+    let answers = &promotable_positions(model.view(), received);
+    let election = Election { rule: rule.as_ref(), standbys: &standbys, answers, delayed: &delayed };
+    let mut result = election.elect(allow_loss);
+    if let ElectionResult::Elected { node, loss_risk } = &mut result
+        && let Some((why, advice)) = wal_beyond_recovery_target(model.view(), received, answers, node)
+    {
+        if !allow_loss {
+            return Err(format!("{cost}{why}. {advice}, then `failover`; `failover allow-loss` discards that WAL"));
+        }
+        loss_risk.get_or_insert(why);
+    }
+    match result {
         ElectionResult::NoStandby => Err(format!("{cost}there is no standby left")),
         ElectionResult::Wait { have, need, missing_standbys: whom } if is_automatic => {
             let hint = if answers.is_empty() { "" } else { " (`failover allow-loss` continues without them)" };
@@ -266,6 +278,25 @@ pub fn on_poll_result(
             Ok(promote_elected_standby(model, id, node, loss_risk))
         }
     }
+}
+
+/// The answers, each with the WAL that its standby would surely replay if it were promoted.
+fn promotable_positions(model: Model, answers: &[PollAnswer]) -> Vec<PollAnswer> {
+    let limit = |answer: &PollAnswer| model.node(&answer.node)?.sample.as_ref()?.promotion_limit();
+    answers.iter().map(|a| PollAnswer { wal: limit(a).map_or(a.wal, |at| at.min(a.wal)), ..a.clone() }).collect()
+}
+
+/// If a standby has received WAL that `elected` would lack, but can't replay it: that fact, and the repair.
+fn wal_beyond_recovery_target(
+    model: Model,
+    received: &[PollAnswer],
+    promotable: &[PollAnswer],
+    elected: &NodeName,
+) -> Option<(String, String)> {
+    let own = promotable.iter().find(|a| a.node == *elected)?;
+    let name = &received.iter().find(|a| (a.timeline, a.wal) > (own.timeline, own.wal))?.node;
+    let target = model.node(name)?.recovery_target()?;
+    Some((format!("only {name} has the last WAL, and it stops replaying at {target}"), target.removal_advice(name)))
 }
 
 /// Records the result of the election, and has the elected standby promoted.
@@ -321,6 +352,7 @@ fn report_election_wait(model: &mut ModelMut, id: OpId, progress_text: &str, who
 fn describe_election(model: Model, answers: &[PollAnswer], node: &NodeName, loss_risk: Option<&str>) -> String {
     let positions = joined(answers.iter().map(|a| format!("{} at {}", a.node, a.wal)), ", ");
     let mut text = format!("{node} is elected ({positions})");
+    text += &describe_delays(model, answers, node);
     if let Some(why) = loss_risk {
         text += &format!("; acknowledged writes may be lost: {why}");
     }
@@ -328,6 +360,22 @@ fn describe_election(model: Model, answers: &[PollAnswer], node: &NodeName, loss
         text += &format!("; a connection called {other} counted too, and {node} may lack what it alone confirmed");
     }
     text
+}
+
+/// What a delay meant for the election: the winner's ends, or a delayed standby with the same WAL was passed over.
+fn describe_delays(model: Model, answers: &[PollAnswer], elected: &NodeName) -> String {
+    let delay = |name| model.node(name).and_then(Node::apply_delay_ms).map(format_delay);
+    if let Some(delay) = delay(elected) {
+        return format!(
+            "; {elected} is delayed by {delay}, but no undelayed standby that answered has as much WAL: it replays all of it now, and is no \
+             longer a delayed copy"
+        );
+    }
+    let position = answers.iter().find(|a| a.node == *elected).map(|a| (a.timeline, a.wal));
+    let equals = answers.iter().filter(|a| Some((a.timeline, a.wal)) == position);
+    equals
+        .filter_map(|a| Some(format!("; {} has the same WAL, but is delayed by {}", a.node, delay(&a.node)?)))
+        .collect()
 }
 
 fn lossy_failover_command() -> Command {

@@ -1,5 +1,6 @@
 //! A node becomes the primary: a timeline begins, and the writer and the heartbeat move there. `poll_standbys` has it elected.
 
+use crate::model::basics::text::joined;
 use crate::model::failover::handover::{Handover, Timeline};
 use crate::model::failover::late_standbys;
 use crate::model::lab::journal::{Actor, Tone};
@@ -37,7 +38,7 @@ pub fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Milestone)
             return prepare_writer(model.view(), &node);
         }
         Milestone::Followed => h.repointed = Some(model.shared.now),
-        Milestone::Counted(_) | Milestone::Compared(_) => {}
+        Milestone::Counted(_) | Milestone::Compared(_) | Milestone::UnloggedTables(..) => {}
         Milestone::Open(node) => {
             (h.promoted, h.new) = (Some(model.shared.now), Some(node.clone()));
             let loss_risk = h.loss_risk.clone();
@@ -45,6 +46,21 @@ pub fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Milestone)
         }
     }
     Vec::new()
+}
+
+/// Reports the unlogged tables that are empty on a promoted node.
+pub fn record_unlogged_tables(model: &mut ModelMut, id: OpId, node: &NodeName, tables: Vec<String>) {
+    const NAMED: usize = 5;
+    let more = if tables.len() > NAMED { format!(" and {} more", tables.len() - NAMED) } else { String::new() };
+    let (subject, has) = if tables.len() == 1 { ("table", "has lost its") } else { ("tables", "have lost their") };
+    let text = format!(
+        "the unlogged {subject} {}{more} {has} rows, if there were any: unlogged rows are not in the WAL, so {node} never received them",
+        joined(tables.iter().take(NAMED), ", ")
+    );
+    model.log(Actor::Lab, Tone::Warn, text);
+    if let Some(handover) = model.handover_mut(id) {
+        handover.unlogged_tables = tables;
+    }
 }
 
 /// Updates the durability guarantees when another node becomes the primary. A loss risk (why it may lack guaranteed writes)

@@ -35,6 +35,11 @@ impl Group {
                 "If {chosen} is promoted, {chosen} lacks these changes, and {names} can't follow {chosen} until a rewind discards them."
             ));
         }
+        if let Some(target) = self.node(chosen).and_then(Node::recovery_target) {
+            sentences.push(format!(
+                "{chosen} replays no WAL after its recovery target ({target}), even if it has received it."
+            ));
+        }
         for (p, bytes) in primaries {
             let state = if self.node(&p).is_some_and(Node::is_frozen) { "is frozen" } else { "runs" };
             sentences.push(format!(
@@ -53,6 +58,9 @@ impl Group {
         if let Some(primary) = self.primary.as_ref().filter(|_| had.is_none() && self.has_diverged_from_primary(own)) {
             return Some(format!("{chosen} is on another history than {primary}"));
         }
+        if own.reached_target && own.setup().is_some_and(|setup| setup.recovery_target.is_some()) {
+            return Some(format!("{chosen} ended recovery at its recovery target"));
+        }
         let answer = |n: &Node| {
             let (node, sample) = (n.name.clone(), n.sample.as_ref().filter(|_| n.is_responding())?);
             let has_followed = |had: &PollAnswer| sample.timeline > had.timeline && !self.has_diverged_from(n, own);
@@ -65,7 +73,8 @@ impl Group {
         let answers: Vec<PollAnswer> = self.nodes.iter().filter_map(answer).collect();
         let standbys: Vec<NodeName> = answers.iter().map(|a| a.node.clone()).collect();
         let rule = self.sync_rule_without_primary();
-        Election { rule: rule.as_ref(), standbys: &standbys, answers: &answers }.data_loss_risk_reason(chosen)
+        Election { rule: rule.as_ref(), standbys: &standbys, answers: &answers, delayed: &[] }
+            .data_loss_risk_reason(chosen)
     }
 
     /// The journal's message about a promotion without an election.

@@ -68,6 +68,7 @@ fn fault_kind_name(fault: &Fault) -> &'static str {
         Fault::Down(_) => "down",
         Fault::ReplayPaused(_) => "replay-paused",
         Fault::ReplayStopped(..) => "replay-stopped",
+        Fault::AtRecoveryTarget(_) => "recovery-target",
         Fault::Rival(_) => "second-primary",
     }
 }
@@ -84,6 +85,7 @@ fn describe(fault: &Fault) -> String {
         Fault::Down(n) => format!("{n} is down"),
         Fault::ReplayStopped(n, why) => format!("{n} has stopped replaying: {why}"),
         Fault::ReplayPaused(n) => format!("replay on {n} is paused"),
+        Fault::AtRecoveryTarget(n) => format!("{n} is paused at its recovery target"),
         Fault::Rival(n) => format!("{n} is a primary too"),
     }
 }

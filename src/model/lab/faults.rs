@@ -1,13 +1,15 @@
 //! The faults of a group now: of its nodes, of its links, and a second primary.
 
+use serde::{Deserialize, Serialize};
+
 use crate::model::network::links::{LinkEnd, LinkFault, LinkFaultKind};
 use crate::model::nodes::sample::NodeState;
 use crate::model::nodes::standby_settings::PauseReason;
 use crate::model::nodes::topology::RegionName;
-use crate::model::{Group, Model, Node, NodeName};
+use crate::model::{Group, Lab, Model, Node, NodeName};
 
 /// A fault in force.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fault {
     /// A fault of a link.
     Link(LinkFault),
@@ -21,6 +23,8 @@ pub enum Fault {
     ReplayPaused(NodeName),
     /// PostgreSQL has paused replay on a standby, and why: "max_connections 150 < 300 on p".
     ReplayStopped(NodeName, String),
+    /// A standby has paused at its recovery target. `heal` leaves it there.
+    AtRecoveryTarget(NodeName),
     /// A second primary of the same cluster runs: two histories diverge.
     Rival(NodeName),
 }
@@ -70,9 +74,31 @@ impl Model<'_> {
         regions.chain(isolated.iter().cloned().map(Fault::Isolated)).chain(rest).collect()
     }
 
-    /// All faults in force.
+    /// The faults of this group's nodes, and of all links.
     pub fn faults(self) -> Vec<Fault> {
-        let states = self.nodes.iter().filter_map(|n| match n.state {
+        self.active_link_faults().into_iter().chain(self.group.node_faults()).collect()
+    }
+
+    /// The faults of the whole lab, those of [`Self::faults`] first.
+    pub fn lab_faults(self) -> Vec<Fault> {
+        let others = self.shared.node_faults.iter().filter(|(group, _)| *group != self.number);
+        self.faults().into_iter().chain(others.map(|(_, fault)| fault.clone())).collect()
+    }
+}
+
+impl Lab {
+    /// Lets each of several groups see the faults of the others.
+    pub(in crate::model) fn share_node_faults(&mut self) {
+        if self.group_count() > 1 {
+            let of = |group: &Group| group.node_faults().map(|fault| (group.number, fault)).collect::<Vec<_>>();
+            self.shared.node_faults = self.groups.iter().flat_map(of).collect();
+        }
+    }
+}
+
+impl Group {
+    fn node_faults(&self) -> impl Iterator<Item = Fault> {
+        self.nodes.iter().filter_map(|n| match n.state {
             NodeState::Frozen => Some(Fault::Frozen(n.name.clone())),
             NodeState::Exited(_) => Some(Fault::Down(n.name.clone())),
             NodeState::Created | NodeState::Running | NodeState::Unknown if self.is_rival_primary(n) => {
@@ -81,9 +107,9 @@ impl Model<'_> {
             NodeState::Created | NodeState::Running | NodeState::Unknown => match self.replay_pause_reason(n)? {
                 PauseReason::User => Some(Fault::ReplayPaused(n.name.clone())),
                 PauseReason::Postgres(low) => Some(Fault::ReplayStopped(n.name.clone(), low.to_string())),
+                PauseReason::Target => Some(Fault::AtRecoveryTarget(n.name.clone())),
                 PauseReason::Unknown => None,
             },
-        });
-        self.active_link_faults().into_iter().chain(states).collect()
+        })
     }
 }

@@ -77,7 +77,9 @@ impl ModelMut<'_> {
 
 /// Makes the lab live after bring-up or `reset`: the writer and the heartbeat start.
 pub fn start_writer_and_heartbeat(model: &mut ModelMut, output: &OpOutput) -> Vec<Effect> {
-    let OpOutput::BroughtUp { ms, postgres, system_identifier, others, platform } = output else { return Vec::new() };
+    let OpOutput::BroughtUp { ms, postgres, system_identifier, others, samples, platform } = output else {
+        return Vec::new();
+    };
     model.shared.stage = LabStage::Live;
     model.shared.bring_up_ms = Some(*ms);
     let now = model.shared.now;
@@ -118,6 +120,12 @@ pub fn start_writer_and_heartbeat(model: &mut ModelMut, output: &OpOutput) -> Ve
     model.group.writer.arrived.clone_from(&model.group.primary);
     for node in &mut model.nodes {
         (node.phase, node.history) = (None, Some(0));
+        if let Some((_, sample)) = samples.iter().find(|(name, _)| *name == node.name && node.sample.is_none()) {
+            (node.sample, node.seen) = (Some(sample.clone()), Some(now));
+            if node.state == NodeState::Created {
+                (node.state, node.state_since) = (NodeState::Running, now);
+            }
+        }
     }
     if let Some(node) = model.primary.clone() {
         model.timelines =

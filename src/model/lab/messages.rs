@@ -11,7 +11,7 @@ use crate::model::failover::detector::Probe;
 use crate::model::failover::election::PollAnswer;
 use crate::model::failover::lineage::Rejoined;
 use crate::model::lessons::script::{GoalQuery, QueryRun, Script};
-use crate::model::nodes::sample::{NodeObservation, Observation, OtherSlots};
+use crate::model::nodes::sample::{NodeObservation, Observation, OtherSlots, Sample};
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::topology::{GroupName, Topology};
 use crate::model::nodes::watch::{Watch, WatchAnswer};
@@ -136,6 +136,9 @@ pub enum OpOutput {
         /// The system identifiers of the other groups, in their order.
         #[serde(default)]
         others: Vec<u64>,
+        /// The first sample of each node, so that a command can follow at once.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        samples: Vec<(NodeName, Sample)>,
         /// What can be done to nodes and links here.
         #[serde(flatten)]
         platform: Platform,
@@ -292,6 +295,8 @@ pub enum Milestone {
     Open(NodeName),
     /// All other nodes that answer follow it.
     Followed,
+    /// These unlogged tables are empty on the node that was promoted.
+    UnloggedTables(NodeName, Vec<String>),
     /// The rows that only the rejoining node has were counted; nothing is deleted yet.
     Counted(WriteIds),
     /// Some of the cases to compare are measured.

@@ -9,7 +9,7 @@ use crate::model::lab::messages::Effect;
 use crate::model::lab::{fault_log, wording};
 use crate::model::nodes::sample::{LockWait, LogLine, NodeObservation, NodeState, Observation, Role, Sample, SlotRow};
 use crate::model::nodes::standby_settings::Shortfall;
-use crate::model::nodes::{clean_stop, disk, lifecycle, roles, subscribers};
+use crate::model::nodes::{clean_stop, disk, lifecycle, recovery, roles, subscribers};
 use crate::model::replication::status::LinkStatus;
 use crate::model::work::write_results;
 use crate::model::{LabStage, LogEntry, ModelMut, Node, NodeName, Stamp};
@@ -58,6 +58,7 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
             report_standby_past_fork(model, &name, &lines);
             report_crash(model, &name, &lines);
             report_setting_below_primary(model, &name, &lines);
+            recovery::follow_log(model, &name, &lines);
             disk::report_full_disk(model, &name, &lines);
             let at = model.shared.now;
             if let Some(node) = model.node_mut(&name) {

@@ -19,7 +19,7 @@ use crate::model::primaries::subscriptions::SubscriptionStatus;
 use crate::model::work::comparison::ComparisonTable;
 use crate::model::work::exam::{Grade, Trial};
 use crate::model::work::shop::ShopActivity;
-use crate::model::{ExactStep, LabStage, NodeName, Op, OpId, Stamp};
+use crate::model::{ExactStep, Fault, LabStage, NodeName, Op, OpId, Stamp};
 
 /// The state that all groups share.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -58,6 +58,9 @@ pub struct Shared {
     pub disk_low: bool,
     /// The faults of all links, also of links that don't exist yet.
     pub links: Links,
+    /// In a lab of several groups: the faults of all nodes, each with the number of its group.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub node_faults: Vec<(usize, Fault)>,
     /// Where nodes and clients are. Faults come on top of the distances.
     #[serde(rename = "places")]
     pub regions: Regions,

@@ -59,6 +59,7 @@ pub fn update(lab: &mut Lab, at: Stamp, msg: Msg) -> Vec<Effect> {
         }
     };
     if !writes {
+        lab.share_node_faults();
         effects.extend(subscription_status::refresh_subscriptions(lab));
         effects.extend(client_failover::update_client_destinations(lab));
         effects.extend(client_limit::limit_clients(lab));
@@ -122,6 +123,10 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         }
         Msg::Reached(_, Milestone::Compared(table)) => {
             comparison::replace_table(&mut model.shared.comparisons, table);
+            Vec::new()
+        }
+        Msg::Reached(id, Milestone::UnloggedTables(node, tables)) => {
+            promotion::record_unlogged_tables(model, id, &node, tables);
             Vec::new()
         }
         Msg::Reached(id, reached) => promotion::on_handover_milestone(model, id, reached),

@@ -112,9 +112,12 @@ impl Model<'_> {
             }
             Fault::Frozen(n) => &c.on == n,
             // A server that dies is noticed at once, except behind another fault, which has a timeout of its own.
-            Fault::Down(_) | Fault::Link(_) | Fault::ReplayPaused(_) | Fault::ReplayStopped(..) | Fault::Rival(_) => {
-                false
-            }
+            Fault::Down(_)
+            | Fault::Link(_)
+            | Fault::ReplayPaused(_)
+            | Fault::ReplayStopped(..)
+            | Fault::AtRecoveryTarget(_)
+            | Fault::Rival(_) => false,
         };
         self.link_timeout_countdowns().iter().filter(|c| about(c)).find_map(TimeoutCountdown::left_ms)
     }

@@ -61,6 +61,9 @@ pub struct Node {
     /// Whether the user paused replay, as far as the lab knows.
     #[serde(rename = "paused_by_hand")]
     pub paused_by_user: bool,
+    /// Whether its log has reported, since its last start, that it paused at its recovery target.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reached_target: bool,
     /// What it receives from other groups, by the last successful sample, and when that was.
     pub subscribed: Option<(Stamp, SubscriberSample)>,
     /// What the journal has reported about it.
@@ -117,6 +120,7 @@ impl Node {
             history: None,
             shortfall: None,
             paused_by_user: false,
+            reached_target: false,
             subscribed: None,
             reported: ReportedState::default(),
         }

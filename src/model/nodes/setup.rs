@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::nodes::recovery::RecoveryTarget;
 use crate::model::{Lsn, NodeName};
 
 /// The part of a sample from which `roles` derives the shape of the cluster.
@@ -20,6 +21,12 @@ pub struct Setup {
     /// A primary's subscriptions, in all its databases.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub subscriptions: Vec<SampledSubscription>,
+    /// `recovery_min_apply_delay` in milliseconds; None for 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub apply_delay_ms: Option<u64>,
+    /// The recovery target that it was started with. A primary keeps the setting, without effect.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recovery_target: Option<RecoveryTarget>,
 }
 
 /// The server that a connection string leads to.

@@ -69,16 +69,19 @@ pub enum PauseReason {
     User,
     /// PostgreSQL paused it because of this setting.
     Postgres(Shortfall),
+    /// The standby has reached its recovery target.
+    Target,
     /// Not known yet: only one sample has seen the pause.
     Unknown,
 }
 
 impl PauseReason {
-    /// "person", "postgresql" or "unknown".
+    /// "person", "postgresql", "target" or "unknown".
     pub fn word(&self) -> &'static str {
         match self {
             Self::User => "person",
             Self::Postgres(_) => "postgresql",
+            Self::Target => "target",
             Self::Unknown => "unknown",
         }
     }
@@ -92,6 +95,7 @@ impl Group {
         let seen = || self.sampled_setting_shortfalls(node).into_iter().next().filter(|_| !node.paused_by_user);
         Some(match node.shortfall.clone().or_else(seen) {
             Some(shortfall) => PauseReason::Postgres(shortfall),
+            None if node.is_at_recovery_target() => PauseReason::Target,
             None if node.paused_by_user => PauseReason::User,
             None => PauseReason::Unknown,
         })
@@ -148,7 +152,7 @@ impl Group {
     pub fn describe_pausing_shortfall(&self, name: &NodeName) -> Option<String> {
         match self.replay_pause_reason(self.node(name)?)? {
             PauseReason::Postgres(shortfall) => Some(shortfall.to_string()),
-            PauseReason::User | PauseReason::Unknown => None,
+            PauseReason::User | PauseReason::Target | PauseReason::Unknown => None,
         }
     }
 }

@@ -119,10 +119,16 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     let failed_at = old.and_then(|old| if errors > old.errors { Some(now) } else { old.failed_at });
     // What arrived last was sent then: nothing has come through since.
     let sent = Stamp(now.0.saturating_sub(age_us.unwrap_or(RETRY_US)));
-    let failure = failed_at.and_then(|at| logged_apply_error(node, row.map_or("", |row| &row.origin), at));
+    let errors_logged = failed_at.map(|at| logged_worker_errors(node, at)).unwrap_or_default();
+    let origin = row.map(|row| row.origin.as_str()).filter(|origin| !origin.is_empty());
+    let own = errors_logged.iter().find(|error| error.origin.is_some() && error.origin == origin);
+    let unattributed = errors_logged.iter().find(|error| error.origin.is_none() || origin.is_none());
+    // An error without an origin is this subscription's only if the server has no other.
+    let failure = own.or(unattributed.filter(|_| seen.is_some_and(|(_, found)| found.rows.len() == 1)));
     // PostgreSQL counts an unreachable publisher as an error, too.
-    let is_connection_error = |why: &str| CONNECTION_ERRORS.iter().any(|words| why.contains(words));
-    let is_unreachable = failure.as_ref().is_some_and(|(why, at)| at.is_none() && is_connection_error(why));
+    let publisher_is_down = source.node(publisher).is_some_and(Node::is_down);
+    let is_connection_error = |error: &WorkerError| CONNECTION_ERRORS.iter().any(|words| error.text.contains(words));
+    let is_unreachable = own.is_none() && (publisher_is_down || unattributed.is_some_and(is_connection_error));
     let fails = failed_at > Some(sent) && !is_unreachable;
     let late_us = LATE_US + lab.shared.regions.node_round_trip_us(publisher, subscriber);
     let state = match (row, age_us) {
@@ -141,6 +147,7 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
         publisher: publisher.clone(),
         subscriber: subscriber.clone(),
         state,
+        publisher_is_down,
         age_us,
         errors,
         failed_at,
@@ -148,9 +155,9 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
         no_row: counted.map(|row| row.conflict_count(&NO_ROW)),
         origin_differs: counted.map(|row| row.conflict_count(&ORIGIN_DIFFERS)),
         missing: count_unreplicated_writes(source, target, old.and_then(|old| old.missing)),
-        last_error: failure.as_ref().filter(|_| state == State::Failing).map(|(why, _)| why.clone()),
+        last_error: failure.filter(|_| state == State::Failing).map(|error| error.text.to_owned()),
         since: old.filter(|old| old.state == state).map_or(now, |old| old.since),
-        stuck_at: failure.and_then(|(_, at)| at),
+        stuck_at: failure.and_then(|error| error.end),
         repointed_to: old.map(|old| old.repointed_to.clone()).unwrap_or_default(),
         reported: old.map_or(State::Unseen, |old| old.reported),
     })
@@ -164,26 +171,37 @@ fn count_unreplicated_writes(from: Model, to: Model, last_count: Option<(Stamp, 
     Some(last_count.filter(|(asked, _)| *asked == sent.asked).unwrap_or_else(counted))
 }
 
-/// What the node's log says of that failure: the error, and where the transaction ends ("processing remote data for replication origin
-/// "pg_16412" ... in transaction 742, finished at 0/14F3EE8", manual, Logical Replication, Conflicts). If no error has the subscription's origin: the last one.
-fn logged_apply_error(node: &Node, origin: &str, failed_at: Stamp) -> Option<(String, Option<Lsn>)> {
-    let recent = |logged: &&LogEntry| failed_at.ms_since(logged.at) <= SEEN_AFTER_MS;
-    let lines: Vec<&LogLine> = node.logs.iter().rev().filter(recent).map(|logged| &logged.line).collect();
-    let is_detail = |line: &LogLine| DETAILS.contains(&line.severity.as_str());
-    let own = format!("replication origin \"{origin}\"");
-    let contexts = lines.iter().enumerate().filter(|(_, line)| !origin.is_empty() && line.text.contains(&own));
-    // PostgreSQL 18 and later log conflicts that were applied in the same way: those are no errors.
-    let mut errors = contexts.filter_map(|(at, context)| {
-        let head = lines[at + 1..].iter().find(|line| !is_detail(line))?;
-        let end = context.text.rsplit_once(", finished at ").and_then(|(_, lsn)| lsn.trim().parse().ok());
-        (head.severity == "ERROR").then(|| (head.text.clone(), end))
-    });
-    // A client's error has a STATEMENT line after it; a worker's has none.
-    let details = |at: usize| lines[..at].iter().rev().take_while(|line| is_detail(line));
-    let is_from_client = |at: usize| details(at).any(|line| line.severity == "STATEMENT");
-    let mut all = lines.iter().enumerate().filter(|(at, line)| line.severity == "ERROR" && !is_from_client(*at));
-    let last = || all.next().map(|(_, line)| (line.text.clone(), None));
-    errors.next().or_else(last)
+/// An error that a background worker has logged.
+struct WorkerError<'a> {
+    text: &'a str,
+    /// The replication origin whose change failed, which identifies the subscription.
+    origin: Option<&'a str>,
+    /// Where the failed transaction ends.
+    end: Option<Lsn>,
+}
+
+/// The errors of workers that may belong to a failure seen at `failed_at`, the newest first. An apply error has the context "processing remote
+/// data for replication origin "pg_16412" ... in transaction 742, finished at 0/14F3EE8" (manual, Logical Replication, Conflicts).
+fn logged_worker_errors(node: &Node, failed_at: Stamp) -> Vec<WorkerError<'_>> {
+    let is_recent = |logged: &&LogEntry| failed_at.ms_since(logged.at) <= SEEN_AFTER_MS;
+    let mut details: Vec<&LogLine> = Vec::new();
+    let mut errors = Vec::new();
+    for LogEntry { line, .. } in node.logs.iter().rev().take_while(is_recent) {
+        if DETAILS.contains(&line.severity.as_str()) {
+            details.push(line);
+            continue;
+        }
+        let context = details.iter().find_map(|detail| Some(detail.text.split_once("replication origin \"")?.1));
+        // A client's error has a STATEMENT line after it; a worker's has none.
+        let is_from_worker = context.is_some() || details.iter().all(|detail| detail.severity != "STATEMENT");
+        if line.severity == "ERROR" && is_from_worker {
+            let origin = context.and_then(|text| text.split('"').next());
+            let end = context.and_then(|text| text.rsplit_once(", finished at ")?.1.trim().parse().ok());
+            errors.push(WorkerError { text: &line.text, origin, end });
+        }
+        details.clear();
+    }
+    errors
 }
 
 /// Why a subscription is late if the servers send each other's changes on for ever, and what ends that; None if they don't.
@@ -224,6 +242,7 @@ fn state_message(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, St
     let is_brief = now.ms_since(status.since) < RESTART_MS;
     let is_too_early = match state {
         State::Unseen => true,
+        _ if status.waits_for_publisher() => before == State::Silent || before == State::Idle,
         State::Streaming | State::Connected => false,
         State::Failing => awaits_log,
         State::Idle | State::Missing => is_brief,
@@ -241,6 +260,9 @@ fn state_message(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, St
             let why = status.last_error.as_ref().map_or(String::new(), |why| format!(" ({why})"));
             let then = format!("PostgreSQL keeps retrying, and no later change of {from} reaches {to}");
             (Tone::Bad, format!("{to} can't apply a change of {from}{why}: {then}"))
+        }
+        _ if status.waits_for_publisher() => {
+            (Tone::Warn, format!("{to} receives nothing from {from}: {} is down", status.publisher))
         }
         State::Silent if let Some(why) = describe_forwarding_loop(&lab.shared.subscriptions, status) => {
             (Tone::Warn, why)

@@ -58,6 +58,9 @@ pub struct SubscriptionStatus {
     pub publisher: NodeName,
     pub subscriber: NodeName,
     pub state: SubscriptionState,
+    /// Whether the publisher's server is stopped or killed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub publisher_is_down: bool,
     /// When `state` last changed.
     pub since: Stamp,
     /// Age of the newest change that has arrived, in microseconds; None if that can't be known.
@@ -90,6 +93,11 @@ impl SubscriptionStatus {
     /// The subscription's name in PostgreSQL.
     pub fn name(&self) -> String {
         Subscription { from: self.from.clone(), to: self.to.clone(), forwards: false }.name()
+    }
+
+    /// Whether nothing arrives because the publisher is down. Its worker then keeps starting and ending, so `state` alternates.
+    pub fn waits_for_publisher(&self) -> bool {
+        self.publisher_is_down && matches!(self.state, SubscriptionState::Silent | SubscriptionState::Idle)
     }
 
     /// Whether it uses the link between these two nodes.

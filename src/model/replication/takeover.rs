@@ -35,12 +35,23 @@ impl Model<'_> {
             let lag = primary.is_responding().then(|| self.lag_of(node));
             let gap = lag.filter(|lag| matches!(lag.link, LinkStatus::Connected(_))).and_then(|l| l.unreceived_bytes());
             let wal = gap.map_or(own.wal, |bytes| Lsn(end.0.saturating_sub(bytes)));
-            Some(PollAnswer { node: node.name.clone(), timeline: own.timeline, wal })
+            Some(PollAnswer {
+                node: node.name.clone(),
+                timeline: own.timeline,
+                wal: own.promotion_limit().unwrap_or(wal),
+            })
         };
         let answers: Vec<PollAnswer> = candidates().filter_map(answer).collect();
         let standbys: Vec<NodeName> = candidates().map(|n| n.name.clone()).collect();
         let rule = self.sync_rule_without_primary();
-        match (Election { rule: rule.as_ref(), standbys: &standbys, answers: &answers }).elect(false) {
+        match (Election {
+            rule: rule.as_ref(),
+            standbys: &standbys,
+            answers: &answers,
+            delayed: &self.standbys_that_stay_behind(),
+        })
+        .elect(false)
+        {
             ElectionResult::NoStandby => None,
             ElectionResult::Wait { missing_standbys, .. } => Some(Takeover::WaitsFor(missing_standbys)),
             ElectionResult::Elected { node, loss_risk } => {

@@ -70,6 +70,9 @@ pub struct Verification {
     /// The primary it was evaluated against.
     pub primary: Option<NodeName>,
     pub nodes: BTreeMap<NodeName, NodeTally>,
+    /// How many writes were acknowledged when the reading began.
+    #[serde(default)]
+    pub acked_count: u64,
     /// Acknowledged writes that the primary lacks.
     pub lost: u64,
     /// Lost writes that another node still has, outside the primary's history.
@@ -160,6 +163,7 @@ pub fn evaluate(input: &VerificationInput<'_>) -> Verification {
     let mut result = Verification {
         at: input.at,
         primary: input.primary.cloned(),
+        acked_count: count(&acked),
         nodes: nodes.iter().map(|(name, r)| (name.clone(), tally(r))).collect(),
         unread: nodes.iter().filter(|(_, r)| r.rows().is_none()).map(|(name, _)| name.clone()).collect(),
         pending: input.ledger.counts().pending,

@@ -9,9 +9,9 @@ use crate::model::work::node_rows::NodeReading;
 use crate::model::{Lsn, escape_control_chars};
 use crate::pg::conf::Setting;
 use crate::pg::control::sample::query_server_identity;
-use crate::pg::control::session::ServerIdentity;
+use crate::pg::control::session::{ControlSession, ServerIdentity};
 use crate::pg::control::setup::parse_history_line;
-use crate::pg::control::{Control, ControlError};
+use crate::pg::control::{CALL_TIMEOUT, Control, ControlError, with_timeout};
 use crate::pg::quote::is_setting_name;
 use crate::pg::secret::Passwords;
 use crate::pg::sql;
@@ -132,6 +132,22 @@ impl Control {
     /// Whether the server still is a standby.
     pub async fn is_in_recovery(&self) -> Result<bool, ControlError> {
         self.has_row(sql::IN_RECOVERY).await
+    }
+
+    /// The unlogged tables of all databases; those of another database than the lab's with its name: "cart (database shop)".
+    pub async fn unlogged_tables(&self) -> Result<Vec<String>, ControlError> {
+        let mut tables = self.query_column(sql::UNLOGGED_TABLES).await?;
+        // The password that has just worked comes first.
+        let Some(password) = self.passwords().into_iter().next() else { return Ok(tables) };
+        for database in self.query_column(sql::OTHER_DATABASES).await? {
+            let read = async {
+                let session = ControlSession::log_in(self.address(), &password, &database).await?;
+                session.query_first_column(sql::UNLOGGED_TABLES).await
+            };
+            let found = with_timeout(CALL_TIMEOUT, read).await?;
+            tables.extend(found.iter().map(|table| format!("{table} (database {database})")));
+        }
+        Ok(tables)
     }
 
     /// A checkpoint, on a connection of its own.

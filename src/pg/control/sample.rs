@@ -95,7 +95,12 @@ async fn complete_sample(
         Some((when, settings)) if when == loaded => settings,
         _ => {
             let found = session.client.query_one(&session.prepared_statements().await?.default_level, &[]).await?;
-            let settings = LoadedSettings { level: sanitized_column(&found, 0)?, source: setup::read_source(&found)? };
+            let settings = LoadedSettings {
+                level: sanitized_column(&found, 0)?,
+                source: setup::read_source(&found)?,
+                apply_delay_ms: Some(parse_milliseconds(column_value(&found, 4)?)?).filter(|ms| *ms > 0),
+                recovery_target: setup::read_recovery_target(&found)?,
+            };
             session.cache().loaded = Some((loaded, settings.clone()));
             settings
         }
@@ -109,6 +114,8 @@ async fn complete_sample(
         fork: if is_primary { setup::fork_point(session, sample.timeline).await? } else { None },
         copy: identity.copy.clone(),
         subscriptions: parse_array_column(row, 17, setup::parse_subscription)?,
+        apply_delay_ms: settings.apply_delay_ms,
+        recovery_target: settings.recovery_target,
     });
     Ok(sample)
 }

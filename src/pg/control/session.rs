@@ -10,6 +10,7 @@ use tokio::sync::OnceCell;
 use tokio_postgres::{Client, Error, Row, SimpleQueryMessage, Statement, ToStatement};
 
 use super::ControlError;
+use crate::model::nodes::recovery::RecoveryTarget;
 use crate::model::nodes::setup::{DataCopy, Source};
 use crate::model::{Lsn, escape_control_chars, lock_ignoring_poison};
 use crate::pg::connect::PgConnection;
@@ -46,6 +47,8 @@ pub(super) struct LoadedSettings {
     pub(super) level: String,
     /// Where the server streams from, if it is a standby.
     pub(super) source: Source,
+    pub(super) apply_delay_ms: Option<u64>,
+    pub(super) recovery_target: Option<RecoveryTarget>,
 }
 
 /// Names of WAL senders, by process id.
@@ -73,7 +76,7 @@ impl ControlSession {
         })
     }
 
-    async fn log_in(address: SocketAddr, password: &Secret, database: &str) -> Result<Self, ControlError> {
+    pub(super) async fn log_in(address: SocketAddr, password: &Secret, database: &str) -> Result<Self, ControlError> {
         let client = PgConnection::open(address, (sql::CONTROL_ROLE, password), database, sql::CONTROL_NAME).await;
         let client = client.map_err(|why| ControlError::from_connect_error(address, why))?;
         client.batch_execute(sql::SESSION).await?;

@@ -2,6 +2,7 @@
 
 use tokio_postgres::Row;
 
+use crate::model::nodes::recovery::RecoveryTarget;
 use crate::model::nodes::setup::{DataCopy, SampledSubscription, Source};
 use crate::model::{Lsn, escape_control_chars};
 use crate::pg::conninfo::Conninfo;
@@ -20,6 +21,13 @@ pub(super) fn read_source(row: &Row) -> Result<Source, ControlError> {
     let Conninfo { peer, application_name } = Conninfo::parse(column_value(row, 1)?);
     let application_name = application_name.or(setting(3)?).unwrap_or_else(|| DEFAULT_NAME.to_owned());
     Ok(Source { peer, application_name, slot: setting(2)? })
+}
+
+/// From the same row.
+pub(super) fn read_recovery_target(row: &Row) -> Result<Option<RecoveryTarget>, ControlError> {
+    let parts = column_value::<Option<Vec<&str>>>(row, 5)?.and_then(|parts| <[&str; 3]>::try_from(parts).ok());
+    let parts = parts.map(|parts| parts.map(escape_control_chars));
+    Ok(parts.map(|[setting, value, action]| RecoveryTarget { setting, value, action }))
 }
 
 /// Where a primary's timeline forked off. Its history file is read once.

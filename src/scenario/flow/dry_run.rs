@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::model::commands::action::Action;
 use crate::model::commands::{Command, CommandFacts, NodeScope, PowerAction, PrimaryEffect, ProcessEffect, Sql};
+use crate::model::failover::detector::AutoFailover;
 use crate::model::failover::lineage::{Rejoined, RejoinedBy};
 use crate::model::lab::journal::Journal;
 use crate::model::lab::messages::{Effect, HandoverResult, LabConfig, Milestone, Msg, OpOutcome, OpOutput, Platform};
@@ -16,7 +17,7 @@ use crate::model::work::ledger::WriteIds;
 use crate::model::{Fault, Group, Lab, Node, NodeName, OpId, Stamp, update};
 
 /// A lab without servers, and what is unknown of it.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct DryRun {
     pub lab: Lab,
     /// Every node so far: a condition may name one that was removed.
@@ -33,6 +34,8 @@ pub struct DryRun {
     pub has_waited: bool,
     /// Whether something that the model doesn't show may be broken since the last `heal`.
     may_be_broken: bool,
+    /// Whether a node was started with a recovery target: it may reach that at any time.
+    has_recovery_target: bool,
 }
 
 impl DryRun {
@@ -50,6 +53,16 @@ impl DryRun {
     /// The nodes that exist now.
     pub fn node_names(&self) -> impl Iterator<Item = &NodeName> {
         self.lab.groups.iter().flat_map(Group::node_names)
+    }
+
+    /// The same lab after a learner had time to do anything: only its nodes' names are still known.
+    #[must_use]
+    pub fn after_any_action(&self) -> Self {
+        let mut run = self.clone();
+        run.forget_servers();
+        run.lab.groups.iter_mut().for_each(|group| group.detector.auto = Some(AutoFailover::default()));
+        (run.knows_links, run.has_waited) = (false, true);
+        run
     }
 
     /// Whether the node certainly runs.
@@ -101,6 +114,9 @@ impl DryRun {
             self.knows_primary &= facts.primary_effect != PrimaryEffect::Changes;
             facts.names.iter().chain(&facts.creates).for_each(|name| self.mark_node_unknown(name));
             self.knows_links &= !changed_links;
+        }
+        if self.has_recovery_target {
+            self.forget_servers();
         }
         let is_of_server = |fault: &Fault| matches!(fault, Fault::Down(_) | Fault::ReplayPaused(_) | Fault::Rival(_));
         self.may_be_broken |= may_fail || self.lab.iter().any(|model| model.faults().iter().any(is_of_server));
@@ -178,10 +194,17 @@ impl DryRun {
         match action {
             Action::BringUp(_) | Action::Reset(_) => {
                 (self.knows_primary, self.knows_links, self.may_be_broken) = (true, true, false);
-                self.has_waited = false;
+                (self.has_waited, self.has_recovery_target) = (false, false);
                 self.unknown_replay.clear();
                 let (postgres, platform) = (String::new(), Platform::default());
-                return OpOutput::BroughtUp { ms: 0, postgres, system_identifier: 0, others: Vec::new(), platform };
+                return OpOutput::BroughtUp {
+                    ms: 0,
+                    postgres,
+                    system_identifier: 0,
+                    others: Vec::new(),
+                    samples: Vec::new(),
+                    platform,
+                };
             }
             Action::Switchover { old, node, .. } => {
                 let followed = Vec::from_iter(std::mem::replace(&mut self.knows_primary, true).then_some(old));
@@ -215,19 +238,18 @@ impl DryRun {
             }
             Action::Power(PowerAction::Start | PowerAction::Restart, node) | Action::Raise { node, .. } => {
                 self.assume_replay_paused(&node, false);
+                // At a recovery target it pauses, is promoted or shuts down.
+                let has_target = |node: &Node| node.changed.keys().any(|name| name.starts_with("recovery_target"));
+                if self.nodes_mut().any(|one| one.name == node && has_target(one)) {
+                    self.has_recovery_target = true;
+                }
             }
             Action::File { node, file: "standby.signal", .. } => {
                 self.knows_primary &= self.lab.groups.iter().all(|group| group.primary.as_ref() != Some(&node));
                 self.modify_node(&node, |node| node.sample = None);
             }
             // A script reaches the other nodes, too.
-            Action::Shell { .. } => {
-                self.mark_primary_unknown();
-                let names: Vec<NodeName> = self.node_names().cloned().collect();
-                for name in &names {
-                    self.mark_node_unknown(name);
-                }
-            }
+            Action::Shell { .. } => self.forget_servers(),
             Action::Replay { node, pause } => self.assume_replay_paused(&node, pause),
             _ => {}
         }
@@ -302,6 +324,14 @@ impl DryRun {
         self.mark_states_unknown(|node| !node.is_down() && may_be_fenced(node));
         self.nodes_mut().for_each(|node| (node.sample, node.upstream) = (None, None));
         (self.unknown_replay, self.knows_primary, self.may_be_broken) = (self.all_nodes.clone(), false, true);
+    }
+
+    fn forget_servers(&mut self) {
+        self.mark_primary_unknown();
+        let names: Vec<NodeName> = self.node_names().cloned().collect();
+        for name in &names {
+            self.mark_node_unknown(name);
+        }
     }
 
     fn mark_node_unknown(&mut self, name: &NodeName) {

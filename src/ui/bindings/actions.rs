@@ -61,6 +61,9 @@ pub fn toggle_replay_pause(model: Model, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
     let paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
     let name = node.name.clone();
+    if node.is_at_recovery_target() {
+        return Err(format!("{name} is at its recovery target: resumed, it would become a primary. p promotes it"));
+    }
     Ok(if paused { NodeCommand::ResumeReplay(name) } else { NodeCommand::PauseReplay(name) }.into())
 }
 
@@ -95,7 +98,7 @@ pub fn cancel_waiting_commit(model: Model, _: &View) -> KeyResult<Command> {
 }
 
 pub fn heal_all(model: Model, _: &View) -> KeyResult<Command> {
-    if model.faults().is_empty() { Err("nothing is broken".to_owned()) } else { Ok(Command::HEAL) }
+    if model.lab_faults().is_empty() { Err("nothing is broken".to_owned()) } else { Ok(Command::HEAL) }
 }
 
 pub fn open_history(model: Model, _: &mut View) -> KeyResult<Option<Intent>> {

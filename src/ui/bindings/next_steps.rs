@@ -64,7 +64,8 @@ pub(in crate::ui) fn next_steps(model: Model<'_>) -> Vec<NextStep<'_>> {
     if steps.is_empty() {
         let standbys = || others().filter(|n| n.is_responding() && n.is_standby());
         let is_healthy = |_: &&Node| model.faults().is_empty() && !model.has_blocked_commits();
-        let paused = standbys().find(|n| n.paused_by_user).map(|n| repair('z', "resume", n));
+        let paused =
+            standbys().find(|n| n.paused_by_user && !n.is_at_recovery_target()).map(|n| repair('z', "resume", n));
         steps.extend(paused.or_else(|| {
             standbys().next().filter(is_healthy).map(|n| NextStep { repairs: false, ..repair('z', "lag", n) })
         }));

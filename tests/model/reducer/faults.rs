@@ -97,6 +97,7 @@ fn unsupported_freeze_is_rejected_up_front() {
         postgres: "18.6".into(),
         system_identifier: 7,
         others: Vec::new(),
+        samples: Vec::new(),
         platform: Platform { no_freezer: Some(why.into()), ..Platform::default() },
     };
     for node in ["p", "s1", "s2"] {

@@ -189,7 +189,8 @@ quantities! {
     "lsn" Node Text "@ is at #" "where it is in the WAL: written by a primary, replayed by a standby" => |_, n| text_or_unknown(fresh_sample_of(n).map(format_wal_position).as_deref());
     "timeline" Node Count "@ is on timeline #" "the timeline it is on" => |_, n| count_or_unknown(fresh_sample_of(n).map(|s| u64::from(s.timeline)));
     "replay_paused" Node Text "replay on @ is paused: #" "yes or no" => |_, n| fresh_sample_of(n).map_or(QuantityValue::Unknown, |s| yes_no_value(s.replay_paused));
-    "replay_paused_by" Node Text "replay on @ is paused by: #" "nobody, person (`replay pause`, or its function) or postgresql (a setting is lower than on the primary)" => |m, n| text_or_unknown(fresh_sample_of(n).and_then(|_| who_paused_replay(m, n)));
+    "replay_paused_by" Node Text "replay on @ is paused by: #" "nobody, person (`replay pause`, or its function), postgresql (a setting is lower than on the primary) or target (it has reached its recovery target)" => |m, n| text_or_unknown(fresh_sample_of(n).and_then(|_| who_paused_replay(m, n)));
+    "apply_delay" Node Time "@ delays replay by #" "its recovery_min_apply_delay; 0 on a primary" => |_, n| count_or_unknown(fresh_sample_of(n).map(|s| s.apply_delay_ms().unwrap_or(0)));
     "idle" Node Text "@ is idle: #" "yes when nothing but the heartbeat is written and nothing is behind" => |m, n| yes_no_value(m.standby_status(n).idle);
     "reachable" Node Text "@ answers SQL: #" "whether SQL answers" => |_, n| yes_no_value(n.is_responding());
     "streaming" Lab Count "streaming standbys: #" "standbys that stream from the server that the clients write to" => |m| count_standbys_where(m, |r| r.link == LinkStatus::Connected(Stream::Streaming));

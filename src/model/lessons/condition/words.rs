@@ -13,7 +13,7 @@ const WORDS: &[(&str, &[&str])] = &[
     ("sync_state", SyncState::WORDS),
     ("slot_status", WalStatus::WORDS),
     ("replay_paused", YES_NO),
-    ("replay_paused_by", &["nobody", "person", "postgresql"]),
+    ("replay_paused_by", &["nobody", "person", "postgresql", "target"]),
     ("idle", YES_NO),
     ("reachable", YES_NO),
     ("writer_held", YES_NO),

@@ -1,0 +1,83 @@
+//! The lines that `file` may write into a server's configuration files. They may come from an untrusted lesson.
+
+use crate::model::NodeName;
+use crate::model::basics::text::is_setting_name;
+
+/// A file of a server into which a command can write a line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConfigFile {
+    /// Settings (see "Setting Parameters").
+    Settings,
+    /// Client authentication (see "The pg_hba.conf File").
+    Hba,
+    /// An empty file that makes the server a standby.
+    StandbySignal,
+}
+
+impl ConfigFile {
+    pub(super) const ALL: [Self; 3] = [Self::Settings, Self::Hba, Self::StandbySignal];
+
+    /// Its name in the data directory.
+    pub fn file_name(self) -> &'static str {
+        match self {
+            Self::Settings => "postgresql.conf",
+            Self::Hba => "pg_hba.conf",
+            Self::StandbySignal => "standby.signal",
+        }
+    }
+}
+
+pub(super) fn unquoted(value: &str) -> &str {
+    value.strip_prefix('\'').and_then(|v| v.strip_suffix('\'')).unwrap_or(value)
+}
+
+/// The setting that says where a standby streams from (see "Standby Servers" under "Replication").
+pub(super) const UPSTREAM: &str = "primary_conninfo";
+/// The keys that a connection string may have: none reads a file or leads out of the lab.
+const CONNINFO: [&str; 5] = ["application_name", "host", "password", "port", "user"];
+/// Allowed authentication methods. `trust` would admit every user of this machine.
+const METHODS: [&str; 4] = ["md5", "peer", "reject", "scram-sha-256"];
+
+/// Whether an untrusted lesson may write this line: it has the file's own form, reads no other file and doesn't open the server.
+pub(super) fn is_safe_config_line(file: ConfigFile, line: &str) -> bool {
+    let plain = !line.chars().any(char::is_control) && !line.contains('#');
+    plain
+        && match file {
+            ConfigFile::Settings => {
+                parse_conf_assignment(line).is_some_and(|(name, value)| name != UPSTREAM || names_only_lab_hosts(value))
+            }
+            ConfigFile::Hba => {
+                let fields: Vec<&str> = line.split_whitespace().collect();
+                let known = fields.last().is_some_and(|method| METHODS.contains(method));
+                known && fields.len() > 3 && ["host", "local"].contains(&fields[0]) && !line.contains('@')
+            }
+            ConfigFile::StandbySignal => line.is_empty(),
+        }
+}
+
+/// A host is a name without a dot, and no address: it can't be on the internet.
+fn names_only_lab_hosts(conninfo: &str) -> bool {
+    let known = |(key, value): (&str, &str)| CONNINFO.contains(&key) && (key != "host" || is_dotless_hostname(value));
+    let rest =
+        conninfo_node(conninfo).map_or(conninfo.to_owned(), |node| conninfo.replacen(&format!("{{to {node}}}"), "", 1));
+    rest.split_whitespace().all(|word| word.split_once('=').is_some_and(known))
+}
+
+fn is_dotless_hostname(host: &str) -> bool {
+    // The resolver takes a number, such as 2130706433 or 0x7f000001, for an address.
+    host.starts_with(|c: char| c.is_ascii_alphabetic())
+        && host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
+}
+
+/// The node whose address `{to NODE}` stands for.
+pub(super) fn conninfo_node(line: &str) -> Option<NodeName> {
+    line.split_once("{to ")?.1.split_once('}')?.0.parse().ok()
+}
+
+/// `name = 'value'`, as a line of postgresql.conf has it.
+pub(super) fn parse_conf_assignment(line: &str) -> Option<(&str, &str)> {
+    let (name, value) = line.split_once('=')?;
+    let (name, value) = (name.trim(), unquoted(value.trim()));
+    let shape = is_setting_name(name) && !name.contains(char::is_uppercase);
+    (shape && !value.contains('\'')).then_some((name, value))
+}
