@@ -3,7 +3,7 @@
 //! The session has the server's defaults, so its commits wait for standbys like any other. `statement_timeout` ends what runs too long. It doesn't
 //! fire while a plain commit waits (facts, first table): then the answer says that the time is over and that the statement may still commit.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use postgres_protocol::message::frontend;
@@ -15,6 +15,9 @@ use super::sql::{self, rows::TextRows};
 use super::wire::{Login, Wire, WireError, row_values};
 use crate::model::escape_control_chars;
 use crate::model::nodes::sql_result::SessionState;
+
+/// The answer is awaited this much longer than `statement_timeout`, so that the server's error arrives: only that proves a rollback.
+const CANCEL_GRACE: Duration = Duration::from_secs(1);
 
 /// How much of an answer is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,12 +105,8 @@ impl Control {
         text: &str,
         limits: QueryLimits,
     ) -> Result<QueryResponse, ControlError> {
-        let started = Instant::now();
         match tokio::time::timeout(limits.time, self.open_console(rights, limits.time)).await {
-            Ok(console) => {
-                let time = limits.time.saturating_sub(started.elapsed());
-                console?.run(text, QueryLimits { time, ..limits }).await
-            }
+            Ok(console) => console?.run(text, limits).await,
             Err(_) => Ok(QueryResponse { unfinished: true, ..QueryResponse::default() }),
         }
     }
@@ -156,7 +155,7 @@ impl Console {
     /// Runs one or several statements. After an error or an unfinished answer the session can't be used any more.
     pub async fn run(&mut self, text: &str, limits: QueryLimits) -> Result<QueryResponse, ControlError> {
         let mut answer = QueryResponse::default();
-        match tokio::time::timeout(limits.time, self.query(text, limits, &mut answer)).await {
+        match tokio::time::timeout(limits.time + CANCEL_GRACE, self.query(text, limits, &mut answer)).await {
             Ok(Ok(())) => Ok(answer),
             Ok(Err(error)) if answer.messages.is_empty() => Err(error),
             // The server ended the session after sending messages: they are the response.
@@ -165,12 +164,9 @@ impl Console {
         }
     }
 
-    /// Waits, while nothing runs, for the session to end. Returns the server's last message, if any. Cancel-safe.
-    pub async fn wait_for_session_end(&mut self) -> Option<String> {
-        match self.wire.wait_for_disconnect().await {
-            WireError::Lost(_) => None,
-            error => Some(ControlError::from(error).to_string()),
-        }
+    /// Waits, while nothing runs, for the session to end. Returns the server's last message, else how the connection was lost. Cancel-safe.
+    pub async fn wait_for_session_end(&mut self) -> ControlError {
+        self.wire.wait_for_disconnect().await.into()
     }
 
     async fn query(&mut self, text: &str, limits: QueryLimits, answer: &mut QueryResponse) -> Result<(), ControlError> {

@@ -24,3 +24,4 @@ mod screenshots;
 mod share;
 mod shell;
 mod shipped;
+mod summaries;

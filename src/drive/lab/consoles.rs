@@ -2,6 +2,7 @@
 //!
 //! A persistent session opens with its first statement and is one connection until it is closed: by the end of the lesson
 //! or of the lab, by a reset, by an answer that came too late, or by the server, which may do that at any time.
+//! If the server ends it while it is idle, its next statement fails with the server's error, as for any client; the one after that opens it again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use crate::model::lab::messages::{Msg, OpOutput};
 use crate::model::nodes::sql_result::{SessionState, SqlResult};
 use crate::model::{NodeName, lock_ignoring_poison};
 use crate::pg::console::{Console, Privileges, QueryLimits, QueryResponse, ServerMessage};
+use crate::pg::control::ControlError;
 use crate::runtime::Nodes;
 
 /// How long a statement in a persistent session may run: some sessions are there to show a commit that waits.
@@ -26,6 +28,8 @@ const SESSION_STATEMENT_TIMEOUT: Duration = Duration::from_mins(10);
 #[derive(Debug, Default)]
 pub struct Consoles {
     open: BTreeMap<NodeName, mpsc::Sender<StatementRequest>>,
+    /// Sessions that ended while idle, until their next statement: the node, and why.
+    ended: BTreeMap<NodeName, (NodeName, ControlError)>,
     end: CancellationToken,
 }
 
@@ -42,11 +46,10 @@ pub async fn run_console_sql(
     let (lab, Sql { node, session, text }) = (&op.lab, sql);
     op.steps.record_sql(node, text);
     let result = match session {
-        None => to_sql_result(
-            lab.control_connection(node)?
-                .run_sql_text(lab.sql_privileges(with_lesson_privileges), text, QueryLimits::default())
-                .await?,
-        ),
+        None => {
+            let (rights, limits) = (lab.sql_privileges(with_lesson_privileges), QueryLimits::default());
+            require_outcome(lab.control_connection(node)?.run_sql_text(rights, text, limits).await?, limits.time)?
+        }
         Some(session) => {
             run_sql_in_session(lab, sql, session, opens_session.then(|| lab.sql_privileges(with_lesson_privileges)))
                 .await?
@@ -56,6 +59,25 @@ pub async fn run_console_sql(
     Ok(OpOutput::Sql(result))
 }
 
+/// The result, or an error if the server has neither finished nor refused the statement. A lesson doesn't repeat a statement after such an error.
+fn require_outcome(answer: QueryResponse, limit: Duration) -> Result<SqlResult> {
+    let is_refused = answer.messages.iter().any(|message| matches!(message, ServerMessage::Error(_)));
+    if !answer.unfinished || is_refused {
+        return Ok(to_sql_result(answer));
+    }
+    let why = answer.lost.unwrap_or_else(|| format!("timed out after {} s without an answer", limit.as_secs()));
+    Err(Failure(format!("{why}. The statement may still run or have committed: check before you run it again")))
+}
+
+/// What a statement gets if its session has ended on its node since the last one; each end is reported once.
+fn take_session_end(lab: &Context<impl Nodes>, sql: &Sql, session: &NodeName) -> Option<Result<SqlResult>> {
+    let (_, why) = lock_ignoring_poison(&lab.consoles).ended.remove(session).filter(|(node, _)| *node == sql.node)?;
+    let not_run = format!("session {session} had ended, so this statement was not run");
+    let ControlError::Server(error) = why else { return Some(Err(Failure(format!("{not_run}: {why}")))) };
+    let error = Some((error.code, error.message));
+    Some(Ok(SqlResult { error, notices: vec![not_run], session_state: SessionState::Closed, ..SqlResult::default() }))
+}
+
 /// `opening`: the rights of a session that is opened now.
 async fn run_sql_in_session<R: Nodes>(
     lab: &Arc<Context<R>>,
@@ -63,6 +85,9 @@ async fn run_sql_in_session<R: Nodes>(
     session: &NodeName,
     opening: Option<Privileges<'_>>,
 ) -> Result<SqlResult> {
+    if let Some(ended) = take_session_end(lab, sql, session) {
+        return ended;
+    }
     let (kept, end) = {
         let consoles = lock_ignoring_poison(&lab.consoles);
         (consoles.open.get(session).cloned(), consoles.end.clone())
@@ -88,7 +113,9 @@ async fn run_sql_in_session<R: Nodes>(
         }
     };
     // The session was gone, or ended before it took the statement.
-    answer.map(to_sql_result).ok_or_else(|| Failure(format!("session {session} had just ended, so this was not run")))
+    let answer = answer.map(|answer| require_outcome(answer, SESSION_STATEMENT_TIMEOUT));
+    let answer = answer.or_else(|| take_session_end(lab, sql, session));
+    answer.unwrap_or_else(|| Err(Failure(format!("session {session} had just ended, so this was not run"))))
 }
 
 /// Opens a session. Its own task also receives server messages while it is idle.
@@ -104,29 +131,41 @@ async fn open_session<R: Nodes>(
     )
     .await;
     let console = opened.map_err(|_| Failure(format!("{node} accepts no connections")))??;
-    let (sender, requests) = mpsc::channel(1);
+    let (sender, mut requests) = mpsc::channel(1);
     let mut consoles = lock_ignoring_poison(&lab.consoles);
     consoles.open.insert(session.clone(), sender.clone());
-    let (lab, session, end) = (Arc::clone(lab), session.clone(), consoles.end.clone());
+    let (lab, node, session, end) = (Arc::clone(lab), node.clone(), session.clone(), consoles.end.clone());
     tokio::spawn(async move {
-        tokio::select! {
-            why = run_statements(console, requests) => if let Some(why) = why { lab.send_to_model(Msg::SessionEnded(session, why)).await },
-            () = end.cancelled() => {}
+        let Some(Some((why, state))) = end.run_until_cancelled(run_statements(console, &mut requests)).await else {
+            return;
+        };
+        let message = if let ControlError::Lost(_) = why { String::new() } else { why.to_string() };
+        // After a crash, a session outside a transaction has no error to report and no work to lose.
+        if !message.is_empty() || state != SessionState::Idle {
+            let mut consoles = lock_ignoring_poison(&lab.consoles);
+            consoles.ended.extend((!end.is_cancelled()).then(|| (session.clone(), (node, why))));
         }
+        drop(requests);
+        lab.send_to_model(Msg::SessionEnded(session, message)).await;
     });
     Ok(sender)
 }
 
-/// Runs a session's statements until it ends. If the server ended it while nothing ran: the server's last message, perhaps empty.
-async fn run_statements(mut console: Console, mut requests: mpsc::Receiver<StatementRequest>) -> Option<String> {
+/// Runs a session's statements until it ends. If it ended while nothing ran: why, and its state then.
+async fn run_statements(
+    mut console: Console,
+    requests: &mut mpsc::Receiver<StatementRequest>,
+) -> Option<(ControlError, SessionState)> {
     let limits = QueryLimits { time: SESSION_STATEMENT_TIMEOUT, ..QueryLimits::default() };
+    let mut state = SessionState::Idle;
     loop {
         let (text, reply) = tokio::select! {
             request = requests.recv() => request?,
-            message = console.wait_for_session_end() => return Some(message.unwrap_or_default()),
+            why = console.wait_for_session_end() => return Some((why, state)),
         };
         let answer = console.run(&text, limits).await;
         let over = answer.as_ref().map_or(true, |a| a.unfinished);
+        state = answer.as_ref().map_or(SessionState::Closed, |a| a.session_state);
         // The caller may have gone.
         drop(reply.send(answer.map_err(Failure::from)));
         if over {
@@ -155,9 +194,6 @@ pub fn to_sql_result(answer: QueryResponse) -> SqlResult {
     result.session_state = answer.session_state;
     if answer.unfinished {
         result.timed_out = answer.lost.is_none();
-        let why =
-            answer.lost.map_or_else(|| "no answer in time".to_owned(), |why| format!("the connection is gone ({why})"));
-        result.notices.push(format!("{why}: the statement may still be executed"));
         result.session_state = SessionState::Closed;
     }
     result

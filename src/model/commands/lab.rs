@@ -179,7 +179,9 @@ impl CommandHandler for C {
                 Some((state, message)) => {
                     let is_limited = state == "42501" && model.shared.has_lesson_rights(CommandOrigin::User);
                     let hint = if is_limited { "; in this lesson file, superuser SQL needs --allow-shell" } else { "" };
-                    (Tone::Bad, format!("{node} refused: {message} (SQLSTATE {state}){hint}"))
+                    // Class 57 is "operator intervention": a timeout, a cancel request or a shutdown.
+                    let verb = if state.starts_with("57") { "aborted the statement" } else { "refused" };
+                    (Tone::Bad, format!("{node} {verb}: {message} (SQLSTATE {state}){hint}"))
                 }
                 None => (Tone::Plain, format!("{node} answers: {}", summarize_answer(result))),
             },
