@@ -1,4 +1,6 @@
 //! Finds steps that can't succeed, without a server: plays them in a dry run. What depends on how things turn out is accepted.
+//!
+//! A command is an error only if nothing can make it work. If the learner could, while the lesson waits, it gets a warning.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -6,7 +8,7 @@ use std::ops::Range;
 use crate::model::NodeName;
 use crate::model::commands::{Command, Sql, closest_spelling};
 use crate::model::lessons::condition::Condition;
-use crate::model::lessons::script::{HighlightTarget, StepKind};
+use crate::model::lessons::script::{HighlightTarget, Step, StepKind};
 use crate::model::nodes::topology::Topology;
 use crate::scenario::spanned::{NodeRef, SpannedStep};
 use crate::scenario::steps;
@@ -19,7 +21,10 @@ mod refusal;
 struct FlowChecker<'r, 'a> {
     reader: &'r mut FileReader<'a>,
     topology: &'r Topology,
+    /// The lesson as it probably goes: a learner does only what its conditions suggest.
     run: DryRun,
+    /// What is certain whatever the learner did during the last wait; None before the first.
+    since_wait: Option<DryRun>,
     /// The node of each session.
     sessions: BTreeMap<NodeName, NodeName>,
     /// Sessions that the server closed, as a condition of the lesson says.
@@ -29,7 +34,8 @@ struct FlowChecker<'r, 'a> {
 /// Checks the steps. A step that names only its session gets the session's node.
 pub fn check(reader: &mut FileReader<'_>, topology: &Topology, steps: &mut [SpannedStep]) {
     let run = DryRun::new(topology);
-    let mut checker = FlowChecker { reader, topology, run, sessions: BTreeMap::new(), closed: BTreeSet::new() };
+    let mut checker =
+        FlowChecker { reader, topology, run, since_wait: None, sessions: BTreeMap::new(), closed: BTreeSet::new() };
     for placed in steps.iter_mut() {
         checker.check_step(placed);
     }
@@ -47,7 +53,17 @@ fn check_learner_has_action(reader: &mut FileReader<'_>, steps: &[SpannedStep]) 
     }
 }
 
+/// Whether the step waits until the cluster is in some state, so that a lesson may count on the learner to bring it there.
+fn waits_for_learner(step: &Step) -> bool {
+    matches!(step.kind, StepKind::Wait { .. } | StepKind::Goal { .. } | StepKind::Expect { within_ms: 1.., .. })
+        || step.query().is_some_and(|query| query.within_ms.is_some())
+}
+
 impl FlowChecker<'_, '_> {
+    fn runs(&mut self) -> impl Iterator<Item = &mut DryRun> {
+        std::iter::once(&mut self.run).chain(&mut self.since_wait)
+    }
+
     fn check_step(&mut self, placed: &mut SpannedStep) {
         let span = placed.span.clone();
         // A step that must be refused may be wrong.
@@ -69,9 +85,12 @@ impl FlowChecker<'_, '_> {
                 None => self.report_unknown_node(&node, &span),
             }
         }
+        if waits_for_learner(&placed.step) {
+            self.since_wait = Some(self.run.after_any_action());
+        }
         if let Some(condition) = &placed.step.holds {
             self.check_condition(condition, &placed.marks.holds);
-            self.run.assume_condition_holds(condition);
+            self.runs().for_each(|run| run.assume_condition_holds(condition));
         }
         match &mut placed.step.kind {
             StepKind::Do(commands) | StepKind::Together(commands) => {
@@ -80,7 +99,7 @@ impl FlowChecker<'_, '_> {
                         self.check_command(command, span, placed.step.may_fail);
                     } else if commands.len() > 1 {
                         // Only one of them must be refused.
-                        self.run.simulate_command(command, true);
+                        self.runs().for_each(|run| run.simulate_command(command, true));
                     }
                 }
             }
@@ -91,29 +110,31 @@ impl FlowChecker<'_, '_> {
                 {
                     self.open_session_or_fill_in_node(node, session, placed.names_node, &at);
                 }
+                // The error may be the one with which the server has ended the session.
+                self.closed.extend(query.sql.session.clone().filter(|_| query.expected.error.is_some()));
                 if !placed.named {
                     placed.step.name = steps::default_step_name(&StepKind::Sql(query.clone()));
                 }
                 if !may_be_wrong {
                     self.check_node_exists(&query.sql.node, &on, false);
-                    self.run.simulate_sql(&query.sql);
+                    self.runs().for_each(|run| run.simulate_sql(&query.sql));
                 }
             }
             StepKind::Wait { condition, .. } => {
                 self.check_condition(condition, &span);
-                self.run.assume_condition_holds(condition);
+                self.runs().for_each(|run| run.assume_condition_holds(condition));
                 if !placed.timed {
                     self.reader.warning(span, "a wait without a deadline: add within = \"10s\", or what it may take");
                 }
             }
             StepKind::Expect { condition, .. } => {
                 self.check_condition(condition, &span);
-                self.run.assume_condition_holds(condition);
+                self.runs().for_each(|run| run.assume_condition_holds(condition));
             }
             StepKind::Goal { conditions, .. } => {
                 for (condition, span) in conditions.iter().zip(&placed.spans) {
                     self.check_condition(condition, span);
-                    self.run.assume_condition_holds(condition);
+                    self.runs().for_each(|run| run.assume_condition_holds(condition));
                 }
             }
             StepKind::Say(_)
@@ -135,7 +156,7 @@ impl FlowChecker<'_, '_> {
             self.check_condition(condition, span);
         }
         for condition in &step.done {
-            self.run.assume_condition_holds(condition);
+            self.runs().for_each(|run| run.assume_condition_holds(condition));
         }
         self.run.has_waited |= !step.queries.is_empty();
     }
@@ -246,7 +267,10 @@ impl FlowChecker<'_, '_> {
             return;
         }
         if !may_fail && let Some(why) = refusal::reason_if_certainly_refused(&self.run, command) {
-            return self.reader.error(span.clone(), why);
+            if self.since_wait.as_ref().is_none_or(|run| refusal::reason_if_certainly_refused(run, command).is_some()) {
+                return self.reader.error(span.clone(), why);
+            }
+            self.reader.warning(span.clone(), format!("refused unless the learner acts while the lesson waits: {why}"));
         }
         if *command == Command::HEAL && self.run.is_fault_free() {
             self.reader.warning(span.clone(), "there is no fault to heal here");
@@ -257,7 +281,8 @@ impl FlowChecker<'_, '_> {
         if *command == Command::RESET {
             self.sessions.clear();
             self.closed.clear();
+            self.since_wait = None;
         }
-        self.run.simulate_command(command, may_fail);
+        self.runs().for_each(|run| run.simulate_command(command, may_fail));
     }
 }

@@ -58,6 +58,26 @@ fn shipped_lessons_are_valid() {
 }
 
 #[test]
+fn what_a_learner_can_make_work_is_not_refused() {
+    let parsed = |steps: &str| parse("x", &format!("title = 'T'\nsummary = 'S'\nstep = [{steps}]"));
+    let wait = |condition: &str| format!("{{ wait = '{condition}', within = '1m' }}");
+    let stopped = "{ do = ['sync any 1 (s1, s2)', 'stop s1', 'stop s2'] }";
+    for (before, between, command) in [
+        (stopped, wait("waiting = 0"), "['kill p', 'failover allow-loss']"),
+        (stopped, "{ sql = 'SELECT 1', on = 'p', value = 2, within = '1m' }".to_owned(), "'promote s1'"),
+        ("{ do = 'sync first 1 (s1)' }", wait("waiting >= 1"), "'start s1'"),
+        ("{ do = 'cut p s1' }", wait("acked > 100"), "'cut p s1'"),
+        ("{ do = 'kill p' }", wait("primary = s1"), "'auto-failover off'"),
+    ] {
+        assert!(parsed(&format!("{before}, {{ do = {command} }}")).is_err(), "{command} can't work at once");
+        parsed(&format!("{before}, {between}, {{ do = {command} }}")).unwrap_or_else(|why| panic!("{why}"));
+    }
+    let target = "{ do = [\"file s1 postgresql.conf recovery_target_name = 'x'\", 'restart s1'] }";
+    parsed(&format!("{target}, {{ pause = '1s' }}, {{ do = 'replay resume s1' }}")).unwrap();
+    assert!(parsed(&format!("{}, {{ do = ['kill p', 'kill p'] }}", wait("acked > 1"))).is_err());
+}
+
+#[test]
 fn file_using_every_feature_is_valid() {
     assert_eq!(diagnostics("full", FULL), "");
     let lesson = parse("full", FULL).unwrap();
