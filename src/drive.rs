@@ -29,6 +29,7 @@ mod rule;
 mod shared_rows;
 mod shell;
 mod subscriptions;
+mod trace;
 mod watch;
 mod workload;
 
@@ -127,6 +128,7 @@ async fn execute(op: &Operation<impl Runtime>, action: &Action) -> ActionResult 
             Ddl { op, text, nodes, placed, lesson: *lesson }.apply_to_all().await
         }
 
+        Action::Trace(plan) => trace::trace_commit(op, plan).await,
         Action::Compare(subject, bench) => compare::run_comparison(op, *subject, bench).await,
 
         Action::BringUp(topology) => lab::bring_up_cluster(op, topology).await,

@@ -14,6 +14,8 @@ pub mod quote;
 pub mod script;
 pub mod secret;
 pub mod sql;
+pub mod traced_commit;
+pub mod wal_stream;
 pub mod watch;
 pub mod wire;
 

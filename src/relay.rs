@@ -27,6 +27,7 @@ pub mod sockets;
 mod streams;
 pub mod tap;
 mod throttle;
+mod trace;
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -49,6 +50,7 @@ pub use count::RelayStats;
 pub use dial::DialTarget;
 pub use faults::RelayFaults;
 pub use listener::{ListenAddress, Subnet};
+pub use trace::{Passage, RelayTrace, TraceRequest};
 
 /// Size in bytes of the socket buffer for each direction of a connection on each side. Linux doubles it.
 const SOCKET_BUFFER: u32 = 128 * 1024;
@@ -89,14 +91,15 @@ struct LinkState {
     counts: TrafficCounters,
     /// One for each direction.
     buckets: [TokenBucket; 2],
+    trace: trace::LinkTrace,
 }
 
 impl Relay {
     /// Forwards each connection to the current `upstream`. A connection waits while that is None, and is closed if nothing listens there.
     pub fn listen_at(site: impl Into<RelaySite>, upstream: watch::Receiver<Option<DialTarget>>) -> io::Result<Self> {
         let _here = relay_runtime()?.enter();
-        let (faults, answers, hung_up, counts, buckets) = Default::default();
-        let link = Arc::new(LinkState { upstream, faults, answers, hung_up, counts, buckets });
+        let (faults, answers, hung_up, counts, buckets, trace) = Default::default();
+        let link = Arc::new(LinkState { upstream, faults, answers, hung_up, counts, buckets, trace });
         let (address, helper, work) = match site.into() {
             RelaySite::Host(listen_address) => {
                 let listener = Listener::bind(listen_address)?;

@@ -50,6 +50,7 @@ mod svg;
 pub mod theme;
 mod timeline;
 mod topology;
+mod trace;
 pub mod view;
 mod watch;
 mod widgets;
@@ -168,6 +169,7 @@ fn draw_panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) {
         Panel::Commits => commits::render(buf, area, model, view),
         Panel::Words => rule_text::render(buf, area, model, view),
         Panel::Lesson => lesson::render(buf, area, model, view),
+        Panel::Trace => trace::render(buf, area, model, view),
         Panel::Shell => shell::render(buf, area, model, view),
         Panel::Writes => framed(title_with_group_name(&writes::title(model), model), writes::render),
         Panel::Reads => framed(title_with_group_name(&reads::title(model), model), reads::render),

@@ -28,6 +28,7 @@ use crate::keys::{self, KeyInput};
 use crate::model::commands::Command;
 use crate::model::lab::journal::Actor;
 use crate::model::lab::messages::Playback;
+use crate::model::work::trace::TraceReport;
 use crate::model::work::verdict::Verdict;
 use crate::model::{Lab, Model, OpId, Shared, Stamp};
 use crate::runtime::{Shell, ShellOutput, owner};
@@ -116,6 +117,9 @@ pub struct Reply {
     pub journal: Vec<String>,
     /// The result of SQL: the names of the columns, then the rows.
     pub rows: Vec<Vec<String>>,
+    /// The result of `trace`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trace: Option<Box<TraceReport>>,
 }
 
 impl Reply {
@@ -316,7 +320,9 @@ fn build_command_reply(lab: &Lab, waiting: &PendingCommand) -> Reply {
         rows.push(answer.columns.clone());
         rows.extend(answer.rows.iter().map(|row| row.iter().map(text).collect()));
     }
-    Reply { ok: error.is_none(), journal, rows, error }
+    let is_trace = error.is_none() && matches!(waiting.command.split_group().1, Command::Trace(_));
+    let trace = lab.shared.traces.last().filter(|_| is_trace).map(|trace| Box::new(trace.report(lab.shared.now)));
+    Reply { ok: error.is_none(), journal, rows, error, trace }
 }
 
 /// A `verify` that finds a violated durability guarantee has failed.

@@ -12,6 +12,7 @@ use crate::drive::Result;
 use crate::drive::lab::consoles::Consoles;
 use crate::drive::link::Network;
 use crate::drive::subscriptions::Subscriptions;
+use crate::drive::trace::TraceGeneration;
 use crate::drive::workload::Clients;
 use crate::model::lab::messages::Msg;
 use crate::model::nodes::sample::{NodeObservation, Observation, Sample};
@@ -51,6 +52,7 @@ pub struct Context<R: Nodes> {
     pub(super) consoles: Mutex<Consoles>,
     /// The comparison that is in progress, or not cleaned up yet.
     pub(super) comparison: Mutex<Option<(ComparisonSubject, BenchTarget)>>,
+    pub(super) trace_generation: TraceGeneration,
 }
 
 /// The nodes and cluster-wide state.
@@ -82,6 +84,7 @@ impl<R: Nodes> Context<R> {
             subscriptions: Subscriptions::default(),
             consoles: Mutex::default(),
             comparison: Mutex::default(),
+            trace_generation: TraceGeneration::default(),
         })
     }
 

@@ -70,7 +70,8 @@ pub fn client_link_ends(node: &NodeName) -> LinkEnds {
     (LinkEnd::Client, node.clone().into())
 }
 
-fn find_link_between(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Option<Arc<Link>> {
+/// The relay through which a standby reaches this upstream, if it has one.
+pub fn find_link_between(lab: &Context<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> Option<Arc<Link>> {
     lab.links().get(&replication_link_ends(standby, upstream)).cloned()
 }
 
@@ -356,6 +357,7 @@ pub fn spawn_traffic_reporter<R: Nodes>(lab: &Arc<Context<R>>) {
 pub fn remove_all_links(lab: &Context<impl Nodes>) {
     lab.network_conditions().faults = Links::default();
     *lab.no_relay_reason() = None;
+    lab.trace_generation.advance();
     lab.links().clear();
     lock_ignoring_poison(&lab.network.of_shells).clear();
 }

@@ -37,6 +37,7 @@ mod shell;
 pub mod steps;
 mod subscriptions;
 mod syntax;
+pub(crate) mod trace;
 mod watch;
 mod workload;
 
@@ -55,6 +56,7 @@ pub use shared_rows::SharedRowsCommand;
 pub use shell::ShellCommand;
 pub use subscriptions::SubscriptionCommand;
 pub use syntax::CommandSpec;
+pub use trace::TraceCommand;
 pub use watch::{WATCH_EXAMPLE, WatchCommand};
 pub use workload::{Rate, WorkloadCommand};
 
@@ -102,6 +104,7 @@ families! {
     Subscriptions SubscriptionCommand subscriptions "Manages subscriptions between groups.";
     Region RegionCommand region "Acts on regions.";
     Compare CompareCommand compare "Runs a benchmark comparison.";
+    Trace TraceCommand trace "Traces one commit.";
     Exam ExamCommand exam "Runs an exam trial.";
     Shell ShellCommand shell "Runs a program on a node.";
     Lab LabCommand lab "Acts on the whole lab.";

@@ -15,6 +15,7 @@ pub(crate) mod read_routing;
 pub mod readers;
 mod reading_age;
 pub mod shop;
+pub mod trace;
 pub mod verdict;
 pub(crate) mod write_results;
 pub(super) mod writer;

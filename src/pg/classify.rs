@@ -10,7 +10,7 @@ use crate::model::work::ledger::Ack;
 use crate::pg::control::ServerError;
 
 /// The routine that says that a commit no longer waits for a standby (syncrep.c). The message is translated, this name isn't.
-const SYNC_REP_WAIT_ROUTINE: &str = "SyncRepWaitForLSN";
+pub(super) const SYNC_REP_WAIT_ROUTINE: &str = "SyncRepWaitForLSN";
 /// One row, inserted (manual, "Message Formats", `CommandComplete`).
 const EXPECTED_TAG: &[u8] = b"INSERT 0 1\0";
 

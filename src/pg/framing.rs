@@ -12,7 +12,7 @@ pub struct MessageHeader {
 }
 
 /// The position in a byte stream that arrives in arbitrary pieces. Call `body` and `header` alternately.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Framer {
     header: [u8; 8],
     header_bytes: usize,

@@ -476,6 +476,7 @@ pub fn alter_system(name: &str, value: Option<&str>) -> String {
     }
 }
 
-pub(super) fn set_synchronous_commit(level: &str) -> String {
+/// Sets `synchronous_commit` for a session.
+pub fn set_synchronous_commit(level: &str) -> String {
     format!("SET synchronous_commit = {}", literal(level))
 }

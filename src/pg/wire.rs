@@ -247,7 +247,7 @@ impl Wire {
     }
 
     /// The first column of the first row, as text.
-    async fn query_first_value(&mut self, statement: &str) -> Result<Option<String>, WireError> {
+    pub(super) async fn query_first_value(&mut self, statement: &str) -> Result<Option<String>, WireError> {
         frontend::query(statement, &mut self.outbox)?;
         Ok(self.round_trip().await?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
     }

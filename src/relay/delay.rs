@@ -18,7 +18,8 @@ const OVERHEAD: usize = 64;
 
 #[derive(Debug)]
 pub(super) enum Segment {
-    Bytes(Vec<u8>),
+    /// With the time at which they were read.
+    Bytes(Vec<u8>, Instant),
     End(io::Result<()>),
 }
 
@@ -47,7 +48,7 @@ impl DelayLine {
         // No segment overtakes the one before it.
         let due = self.segments.back().map_or(wanted, |(last, _)| wanted.max(*last));
         match &segment {
-            Segment::Bytes(bytes) => self.size += bytes.len() + OVERHEAD,
+            Segment::Bytes(bytes, _) => self.size += bytes.len() + OVERHEAD,
             Segment::End(_) => self.ended = true,
         }
         self.segments.push_back((due, segment));
@@ -70,18 +71,23 @@ impl DelayLine {
     /// The next segment and its due time. No bytes means end of stream.
     pub(super) fn peek_next_segment(&self) -> Option<(Instant, Option<&[u8]>)> {
         self.segments.front().map(|(due, segment)| match segment {
-            Segment::Bytes(bytes) => (*due, Some(&bytes[self.done..])),
+            Segment::Bytes(bytes, _) => (*due, Some(&bytes[self.done..])),
             Segment::End(_) => (*due, None),
         })
+    }
+
+    /// When the bytes of the next segment were read.
+    pub(super) fn next_read_at(&self) -> Option<Instant> {
+        if let (_, Segment::Bytes(_, read_at)) = self.segments.front()? { Some(*read_at) } else { None }
     }
 
     /// Marks bytes of the next segment as forwarded. Returns the segment once it is complete.
     pub(super) fn advance(&mut self, forwarded_bytes: usize) -> Option<Segment> {
         self.done += forwarded_bytes;
-        let is_complete = |(_, segment): &mut (Instant, Segment)| !matches!(segment, Segment::Bytes(bytes) if self.done < bytes.len());
+        let is_complete = |(_, segment): &mut (Instant, Segment)| !matches!(segment, Segment::Bytes(bytes, _) if self.done < bytes.len());
         let (_, segment) = self.segments.pop_front_if(is_complete)?;
         self.done = 0;
-        if let Segment::Bytes(bytes) = &segment {
+        if let Segment::Bytes(bytes, _) = &segment {
             self.size -= bytes.len() + OVERHEAD;
         }
         Some(segment)
@@ -101,7 +107,7 @@ mod tests {
             let before = Instant::now();
             for (i, (delay, share)) in delays.iter().enumerate() {
                 let slow = LinkDelay::new(*delay, delay * share / 100).unwrap();
-                line.push(Segment::Bytes(vec![i as u8; 1 + i % 3]), Some(slow));
+                line.push(Segment::Bytes(vec![i as u8; 1 + i % 3], before), Some(slow));
                 let (due, _) = line.segments[line.segments.len() - 1];
                 prop_assert!(due >= before + Duration::from_micros(slow.delay_us - slow.jitter_us));
             }

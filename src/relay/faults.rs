@@ -36,7 +36,8 @@ impl RelayFaults {
         self.up.refuse && !self.is_cut()
     }
 
-    pub(super) fn round_trip_delay(&self) -> Duration {
+    /// The delays of both directions together, without jitter.
+    pub fn round_trip_delay(&self) -> Duration {
         let delay = |lane: &DirectionFaults| lane.slow.map_or(0, |slow| slow.delay_us);
         Duration::from_micros(delay(&self.up) + delay(&self.down))
     }

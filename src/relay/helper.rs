@@ -93,7 +93,7 @@ impl RelayHelper {
         lock_ignoring_poison(&self.0.relays)
     }
 
-    fn notify_changed(&self) {
+    pub(super) fn notify_changed(&self) {
         self.0.changes.send_modify(|count| *count += 1);
     }
 
@@ -158,6 +158,11 @@ impl RelayHelper {
                             .set(before.get(&port).map_or(reading, |before| reading.plus_earlier_totals(before)));
                     }
                 }
+                HelperReport::Traced(port, seen) => {
+                    if let Some(link) = self.relays().get(&port) {
+                        link.trace.update_from_helper(seen);
+                    }
+                }
                 HelperReport::Counted(number) => drop(self.0.answered.send_replace(number)),
             }
         }
@@ -202,6 +207,6 @@ impl DesiredRelayState {
             DialTarget::Unix(_) | DialTarget::Down => RelayUpstream::Down,
         });
         let (faults, answers, hung_up) = (*link.faults.borrow(), *link.answers.borrow(), *link.hung_up.borrow());
-        Self { faults, upstream, answers, hung_up }
+        Self { faults, upstream, answers, hung_up, trace: link.trace.snapshot().request }
     }
 }

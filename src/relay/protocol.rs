@@ -68,6 +68,12 @@ impl MessageCounter {
         }
     }
 
+    /// The position in one direction's stream, while that consists of ordinary, unencrypted messages.
+    pub(super) fn framer(&self, direction: Direction) -> Option<Framer> {
+        let half = if direction == Direction::Up { &self.up } else { &self.down };
+        (half.phase == FramerPhase::Messages && self.down.phase == FramerPhase::Messages).then(|| half.framer.clone())
+    }
+
     fn count_messages(&mut self, direction: Direction, mut bytes: &[u8]) -> Option<u64> {
         let mut messages = 0;
         while !bytes.is_empty() {

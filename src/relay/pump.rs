@@ -13,12 +13,13 @@ use futures_util::FutureExt as _;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::{sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::delay::{DelayLine, Segment};
 use super::dial::UpstreamStream;
 use super::faults::{self, RelayFaults};
 use super::protocol::{Direction, MessageCounter};
+use super::trace::ConnectionTrace;
 use super::{LinkState, lock_ignoring_poison};
 
 const CHUNK: usize = 32 * 1024;
@@ -32,7 +33,8 @@ pub(super) async fn copy_bidirectional(
     link: &LinkState,
     hung_up: watch::Receiver<u64>,
 ) -> io::Result<()> {
-    let connection = RelayedConnection { tracker: Mutex::new(MessageCounter::new()), link, hung_up };
+    let connection =
+        RelayedConnection { tracker: Mutex::new(MessageCounter::new()), trace: Mutex::default(), link, hung_up };
     let ((near_in, near_out), (far_in, far_out)) = (downstream.split(), split(upstream));
     let (up, down) = (
         connection.copy_one_direction(Direction::Up, near_in, far_out),
@@ -55,6 +57,7 @@ async fn close_for_writing(stream: &mut (impl AsyncWrite + Unpin)) -> io::Result
 /// Dropping it removes its unanswered request from the waiting count.
 struct RelayedConnection<'a> {
     tracker: Mutex<MessageCounter>,
+    trace: Mutex<ConnectionTrace>,
     link: &'a LinkState,
     hung_up: watch::Receiver<u64>,
 }
@@ -109,7 +112,7 @@ impl RelayedConnection<'_> {
                     // The other direction detects the error itself, after delivering what is still in flight.
                     let Ok(count) = written else { return Ok(()) };
                     if let Some((_, Some(bytes))) = line.peek_next_segment() {
-                        self.record_traffic(direction, &bytes[..count]);
+                        self.record_traffic(direction, &bytes[..count], line.next_read_at());
                     }
                     if let Some(Segment::End(end)) = line.advance(count) {
                         end?;
@@ -118,15 +121,17 @@ impl RelayedConnection<'_> {
                 }
                 read = from.read(&mut chunk[..allowed.unwrap_or(0)]), if reads && allowed.is_ok() => match read {
                     Ok(count @ 1..) => {
+                        let read_at = self.link.trace.is_on().then(Instant::now);
                         bucket.consume(now.rate, count);
                         // Write immediately if there is no delay and nothing is queued.
                         let free = now.slow.is_none() && line.is_empty() && !faults.has_changed().unwrap_or(true);
                         let written = if free { to.write(&chunk[..count]).now_or_never() } else { None };
                         // What wasn't written, for whatever reason, is tried again from the line.
                         let sent = written.and_then(io::Result::ok).unwrap_or(0);
-                        self.record_traffic(direction, &chunk[..sent]);
+                        self.record_traffic(direction, &chunk[..sent], read_at);
                         if sent < count {
-                            line.push(Segment::Bytes(chunk[sent..count].to_vec()), now.slow);
+                            let read_at = read_at.unwrap_or_else(Instant::now);
+                            line.push(Segment::Bytes(chunk[sent..count].to_vec(), read_at), now.slow);
                         }
                     }
                     end => line.push(Segment::End(end.map(drop)), now.slow),
@@ -136,14 +141,15 @@ impl RelayedConnection<'_> {
         }
     }
 
-    fn record_traffic(&self, direction: Direction, bytes: &[u8]) {
-        if !bytes.is_empty() {
-            self.link.counts.record(
-                direction,
-                bytes.len(),
-                lock_ignoring_poison(&self.tracker).observe(direction, bytes),
-            );
+    fn record_traffic(&self, direction: Direction, bytes: &[u8], read_at: Option<Instant>) {
+        if bytes.is_empty() {
+            return;
         }
+        let mut tracker = lock_ignoring_poison(&self.tracker);
+        if self.link.trace.is_on() {
+            lock_ignoring_poison(&self.trace).observe((&self.link.trace, &tracker), direction, bytes, read_at);
+        }
+        self.link.counts.record(direction, bytes.len(), tracker.observe(direction, bytes));
     }
 }
 

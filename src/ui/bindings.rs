@@ -2,7 +2,9 @@
 //! docs/keys.md and the dispatch of keys (`input`) all read this table.
 
 use crate::keys::{EJECT, Intent, Key};
-use crate::model::commands::{Command, HandoverCommand, LabCommand, MemberCommand, PowerAction, WorkloadCommand};
+use crate::model::commands::{
+    Command, HandoverCommand, LabCommand, MemberCommand, PowerAction, TraceCommand, WorkloadCommand,
+};
 use crate::ui::windows::{
     client::ClientWindow, command::CommandWindow, confirm::ConfirmWindow, contents::ContentsWindow, files::FilesWindow,
     follow::FollowWindow, help::HelpWindow, link::LinkWindow, logs::LogsWindow, rule::RuleWindow,
@@ -107,6 +109,10 @@ pub const TABLE: &[KeyBinding] = &[
         .new_binding(&[C('1')], "one write", Action(|_, _| Ok(WorkloadCommand::Write(1).into())))
         .hint(13)
         .help("one write now"),
+    Writes
+        .new_binding(&[C('r')], "trace", Action(|_, _| Ok(TraceCommand::Commit.into())))
+        .hint(8)
+        .help("trace one commit: its sequence diagram with measured times; ↓ steps through the arrows"),
     Writes
         .new_binding(&[C('!')], "burst", Action(|_, _| Ok(WorkloadCommand::Write(100).into())))
         .help("a burst of 100 writes"),

@@ -115,7 +115,9 @@ impl PaneAllocator<'_> {
 
     /// Panels that are there only because the user asked for them: they come first.
     fn requested_panels(&self) -> impl Iterator<Item = Panel> {
-        [Panel::Rows, Panel::Compared, Panel::Reads].into_iter().filter(|panel| panel.is_available(self.model))
+        [Panel::Trace, Panel::Rows, Panel::Compared, Panel::Reads]
+            .into_iter()
+            .filter(|panel| panel.is_available(self.model))
     }
 
     /// The panels that have no pane yet, the requested ones first. The cluster and the lesson's text never share a pane.

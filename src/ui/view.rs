@@ -42,6 +42,8 @@ pub enum Panel {
     Timeline,
     /// The graph of replication lag.
     Lag,
+    /// The sequence diagram of the last `trace`.
+    Trace,
     /// The chart of commit latency.
     Latency,
     /// The chart of commits per second.
@@ -56,7 +58,7 @@ pub enum Panel {
 }
 
 impl Panel {
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Cluster,
         Self::Replication,
         Self::Commits,
@@ -67,6 +69,7 @@ impl Panel {
         Self::Compared,
         Self::Timeline,
         Self::Lag,
+        Self::Trace,
         Self::Latency,
         Self::Throughput,
         Self::Slots,
@@ -87,6 +90,7 @@ impl Panel {
             Self::Lesson => model.shared.script.is_some(),
             Self::Reads => model.readers.plan.is_some(),
             Self::Rows => model.shared.watch.is_some(),
+            Self::Trace => !model.shared.traces.is_empty(),
             Self::Compared => !model.shared.comparisons.is_empty(),
             _ => true,
         }
@@ -114,6 +118,7 @@ impl Panel {
             ScreenPart::Compared => Self::Compared,
             ScreenPart::Timeline => Self::Timeline,
             ScreenPart::Lag => Self::Lag,
+            ScreenPart::Trace => Self::Trace,
             ScreenPart::Latency => Self::Latency,
             ScreenPart::Rate => Self::Throughput,
             ScreenPart::Slots => Self::Slots,
@@ -135,6 +140,7 @@ impl Panel {
         match self {
             Self::Commits => "Waiting",
             Self::Words => "Words",
+            Self::Trace => "Trace",
             Self::Latency => "Latency",
             Self::Throughput => "Rate",
             Self::Slots => "Slots",
@@ -154,6 +160,7 @@ impl Panel {
             Self::Compared => "Compared",
             Self::Timeline => "Timeline",
             Self::Lag => "Lag",
+            Self::Trace => "One commit",
             Self::Latency => "Commit latency",
             Self::Throughput => "Throughput",
             Self::Slots => "Slots and disk",
@@ -402,6 +409,7 @@ impl View {
         let text = model.shared.script.as_ref().and_then(Script::displayed_text_index);
         if std::mem::replace(&mut self.text, text) != text {
             self.scroll.remove(&Panel::Lesson);
+            self.scroll.remove(&Panel::Trace);
             self.focus_what_lesson_mentions(lab);
         }
     }

@@ -16,6 +16,7 @@ const EXAMPLES: &[&str] = &[
     "rate max",
     "pause",
     "resume",
+    "trace",
     "write",
     "write 50",
     "target primary",

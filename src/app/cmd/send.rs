@@ -9,6 +9,7 @@ use crate::app::socket_client::send_command_unless_lab_ends;
 use crate::cli::{GlobalOptions, UsageError, exit};
 use crate::keys;
 use crate::model::escape_control_chars;
+use crate::model::work::trace::{EventReport, format_trace_time};
 
 /// Runs a command in a running lab and waits for it to finish.
 pub async fn run(common: &GlobalOptions, lab: Option<&str>, mut text: String) -> Result<u8> {
@@ -42,7 +43,10 @@ fn print_reply(common: &GlobalOptions, reply: &Reply) -> Result<u8> {
         let cells = |row: &Vec<String>| {
             row.iter().map(|value| escape_control_chars(value)).collect::<Vec<_>>().join("\t") + "\n"
         };
-        print(&journal.chain(reply.rows.iter().map(cells)).collect::<String>())?;
+        let events = reply.trace.iter().flat_map(|trace| &trace.events).map(|EventReport { event, description }| {
+            format!("{:>9}  {}\n", format_trace_time(event.at_us()), escape_control_chars(description))
+        });
+        print(&journal.chain(reply.rows.iter().map(cells)).chain(events).collect::<String>())?;
     }
     if let Some(why) = &reply.error {
         print_message(&escape_control_chars(why))?;

@@ -11,6 +11,7 @@ use crate::model::primaries::shared_rows::{ConflictKind, ConflictPolicy, Replica
 use crate::model::primaries::subscriptions::ResolvedSubscription;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::work::comparison::{BenchTarget, ComparisonSubject};
+use crate::model::work::trace::TracePlan;
 use crate::model::{Lsn, NodeName};
 
 /// An action for `drive`. Each value is self-contained, so that `drive` makes no decisions.
@@ -149,6 +150,8 @@ pub enum Action {
     },
     /// Measures several alternatives.
     Compare(ComparisonSubject, BenchTarget),
+    /// Commits one transaction, and records its messages.
+    Trace(TracePlan),
     Verify(Vec<NodeName>),
     /// `opens`: the session must be opened first. `lesson`: with a lesson's privileges, which are limited to the lab's database.
     Sql {

@@ -38,6 +38,9 @@ impl Command {
             Self::Exam(ExamCommand(trial, _)) => {
                 Some(format!("on a test cluster, watch your application while {}", trial.description()))
             }
+            Self::Trace(_) => {
+                Some(format!("on {primary}: `SELECT write_lag, flush_lag, replay_lag FROM pg_stat_replication;`"))
+            }
             Self::Lab(command) => lab(command),
             Self::Region(_) | Self::Shell(_) | Self::Aimed(_) => None,
         }

@@ -20,7 +20,7 @@ pub(super) const SPELLINGS: &[CommandSpec] = &[];
 /// `in` for what a group does, `by` for what its clients do.
 const PREPOSITIONS: [(&str, &[&str]); 2] = [
     ("in", &["add", "auto-failover", "cancel", "compare", "failover", "reconnect", "sync", "terminate"]),
-    ("by", &["clients", "commit", "mix", "pause", "rate", "readers", "resume", "target", "write"]),
+    ("by", &["clients", "commit", "mix", "pause", "rate", "readers", "resume", "target", "trace", "write"]),
 ];
 
 impl GroupCommand {

@@ -75,6 +75,7 @@ pub fn handler_of(command: &Command) -> &dyn CommandHandler {
         Command::Subscriptions(command) => command,
         Command::Region(command) => command,
         Command::Compare(command) => command,
+        Command::Trace(command) => command,
         Command::Exam(command) => command,
         Command::Shell(command) => command,
         Command::Lab(command) => command,

@@ -38,7 +38,7 @@ pub fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Milestone)
             return prepare_writer(model.view(), &node);
         }
         Milestone::Followed => h.repointed = Some(model.shared.now),
-        Milestone::Counted(_) | Milestone::Compared(_) | Milestone::UnloggedTables(..) => {}
+        Milestone::Counted(_) | Milestone::Compared(_) | Milestone::UnloggedTables(..) | Milestone::Traced(_) => {}
         Milestone::Open(node) => {
             (h.promoted, h.new) = (Some(model.shared.now), Some(node.clone()));
             let loss_risk = h.loss_risk.clone();

@@ -63,6 +63,7 @@ impl ModelMut<'_> {
         self.rejoins.clear();
         (self.shared.copies, self.shared.exam, self.shared.shop) = (None, None, None);
         self.shared.comparisons.clear();
+        self.shared.traces.clear();
         (self.writer.away, self.writer.guests) = (None, None);
         self.shared.subscription_status.clear();
         self.shared.conflict_policy = ConflictPolicy::Off;

@@ -24,6 +24,7 @@ use crate::model::work::ledger::{Ack, IdRange, WriteIds};
 use crate::model::work::node_rows::ClusterReading;
 use crate::model::work::readers::{ReadPulse, ReadTargets};
 use crate::model::work::shop::ShopActivity;
+use crate::model::work::trace::CommitTrace;
 use crate::model::{ExactStep, Lsn, NodeName, OpId};
 
 /// What the first message says about the lab.
@@ -302,6 +303,8 @@ pub enum Milestone {
     /// Some of the cases to compare are measured.
     #[serde(rename = "Measured")]
     Compared(ComparisonTable),
+    /// More of a traced commit was observed. For a commit that is blocked, this also comes after the operation's end.
+    Traced(Box<CommitTrace>),
 }
 
 /// Something that happened.

@@ -19,6 +19,7 @@ use crate::model::primaries::subscriptions::SubscriptionStatus;
 use crate::model::work::comparison::ComparisonTable;
 use crate::model::work::exam::{Grade, Trial};
 use crate::model::work::shop::ShopActivity;
+use crate::model::work::trace::CommitTrace;
 use crate::model::{ExactStep, Fault, LabStage, NodeName, Op, OpId, Stamp};
 
 /// The state that all groups share.
@@ -80,6 +81,9 @@ pub struct Shared {
     /// The last measurements of `compare`, one table for each subject.
     #[serde(rename = "measured")]
     pub comparisons: Vec<ComparisonTable>,
+    /// The last two traced commits, the latest last.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub traces: Vec<CommitTrace>,
     /// The last trial of an exam, its grade, and why.
     pub exam: Option<(Trial, Grade, String)>,
     /// What the shop did in the last trial of the command `exam`.

@@ -1,6 +1,6 @@
 //! The only place where the model changes: it passes each message to the module that handles it.
 
-use crate::model::commands::{Command, CommandOrigin, admit, member, outcomes, requests};
+use crate::model::commands::{Command, CommandOrigin, admit, member, outcomes, requests, trace};
 use crate::model::failover::{client_failover, downtime, poll_standbys, promotion};
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::{Effect, Milestone, Msg, OpOutcome, OpOutput};
@@ -127,6 +127,10 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         }
         Msg::Reached(id, Milestone::UnloggedTables(node, tables)) => {
             promotion::record_unlogged_tables(model, id, &node, tables);
+            Vec::new()
+        }
+        Msg::Reached(_, Milestone::Traced(traced)) => {
+            trace::record_trace(model, *traced);
             Vec::new()
         }
         Msg::Reached(id, reached) => promotion::on_handover_milestone(model, id, reached),

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 
-use crate::relay::{RelayFaults, RelayStats};
+use crate::relay::{RelayFaults, RelayStats, RelayTrace, TraceRequest};
 
 /// The first byte of the control connection. Other connections start with the length of an address.
 pub(super) const CONTROL_STREAM: u8 = 0;
@@ -27,6 +27,7 @@ pub(super) struct DesiredRelayState {
     pub(super) upstream: Option<RelayUpstream>,
     pub(super) answers: u64,
     pub(super) hung_up: u64,
+    pub(super) trace: TraceRequest,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +42,8 @@ pub(super) enum RelayUpstream {
 pub(super) enum HelperReport {
     /// The counts of the relay at this port.
     Passed(u16, RelayStats),
+    /// What the relay at this port has seen of a traced commit.
+    Traced(u16, RelayTrace),
     /// All earlier requests are applied and the counters are current.
     Counted(u64),
 }

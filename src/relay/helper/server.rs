@@ -21,7 +21,7 @@ use crate::relay::helper::messages::{
     CONTROL_STREAM, DesiredRelayState, HelperReport, HelperRequest, RelayUpstream, send_json_lines,
 };
 use crate::relay::streams::{Tunnel, multiplex};
-use crate::relay::{ListenAddress, Relay, RelayStats, relay_runtime};
+use crate::relay::{ListenAddress, Relay, RelayStats, RelayTrace, relay_runtime};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -70,17 +70,20 @@ struct HostedRelay {
     dial: watch::Sender<Option<DialTarget>>,
     applied: DesiredRelayState,
     reported: RelayStats,
+    reported_trace: RelayTrace,
 }
 
 impl HostedRelay {
     fn open(port: u16) -> io::Result<Self> {
         let (dial, upstream) = watch::channel(None);
         let relay = Relay::listen_at(ListenAddress::of_container(port), upstream)?;
-        Ok(Self { relay, dial, applied: DesiredRelayState::default(), reported: RelayStats::default() })
+        let (applied, reported, reported_trace) = Default::default();
+        Ok(Self { relay, dial, applied, reported, reported_trace })
     }
 
     fn apply(&mut self, desired: DesiredRelayState) {
         self.relay.set_faults(desired.faults);
+        self.relay.set_trace(desired.trace);
         if desired.upstream != self.applied.upstream {
             self.dial.send_replace(desired.upstream.as_ref().map(|upstream| match upstream {
                 RelayUpstream::At(address) => DialTarget::Tcp(*address),
@@ -123,7 +126,7 @@ async fn serve_control(control_tunnel: Tunnel) -> io::Result<()> {
     }
 }
 
-/// Sends the changed counters, then the sync request's number, if any.
+/// Sends the changed counters and traces, then the sync request's number, if any.
 async fn send_changed_counters(
     to: &mut WriteHalf<Tunnel>,
     relays: &mut BTreeMap<u16, HostedRelay>,
@@ -134,6 +137,11 @@ async fn send_changed_counters(
         let now = hosted.relay.stats();
         if std::mem::replace(&mut hosted.reported, now) != now {
             reports.push(HelperReport::Passed(*port, now));
+        }
+        let seen = hosted.relay.trace();
+        if hosted.reported_trace != seen {
+            hosted.reported_trace.clone_from(&seen);
+            reports.push(HelperReport::Traced(*port, seen));
         }
     }
     reports.extend(sync_number.map(HelperReport::Counted));

@@ -248,6 +248,7 @@ pub fn move_cursor(lab: &Lab, view: &mut View, by: isize) {
     let model = lab.group_at(view.group);
     match view.focus {
         Panel::Cluster => select_node(lab, view, by),
+        Panel::Trace => crate::ui::trace::step(model, view, by),
         Panel::Journal => {
             // Below the newest entry, the cursor follows new ones.
             let end = model.shared.journal.total_entries_written();

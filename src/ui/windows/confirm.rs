@@ -9,7 +9,7 @@ use crate::model::commands::Command;
 use crate::model::commands::admit::{check_admission, confirmation_warning};
 use crate::model::{LabStage, Model};
 use crate::ui::prose;
-use crate::ui::view::{View, Window, WindowOutcome};
+use crate::ui::view::{Panel, View, Window, WindowOutcome};
 use crate::ui::widgets::{self, badge, draw_window_frame};
 use crate::ui::windows::cursor::wrapped_index;
 
@@ -119,6 +119,10 @@ impl View {
     /// Submits a command, asking for confirmation if it needs one; else returns why it can't run now.
     pub(in crate::ui) fn submit(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
         check_admission(model, &command)?;
+        if matches!(command.split_group().1, Command::Trace(_)) {
+            self.scroll.remove(&Panel::Trace);
+            self.focus_on(Panel::Trace);
+        }
         if !needs_confirmation(model, &command) {
             return Ok(Some(Intent::Command(command)));
         }

@@ -19,6 +19,7 @@ use crate::model::replication::status::{LinkStatus, StandbyStatus};
 use crate::model::work::comparison::{ComparisonColumn, find_value};
 use crate::model::work::ledger;
 use crate::model::work::readers::ReadStats;
+use crate::model::work::trace::CommitTrace;
 use crate::model::work::verdict::{NodeTally, SplitBrainSide};
 use crate::model::{Model, Node, NodeName};
 
@@ -238,6 +239,8 @@ quantities! {
     "disk_free" Lab Bytes "free disk: #" "bytes free where the nodes' data is" => |m| count_or_unknown(m.shared.disk_free);
     "writer_held" Lab Text "the writer is paused for low disk: #" "yes while the writer is paused because the disk is low" => |m| yes_no_value(m.shared.disk_low);
     "longest_wait" Lab Time "longest wait of a commit: #" "how long the commit that waits longest has waited for a standby" => |m| number_or_unknown(responsive_write_target(m).map(|_| m.commits_awaiting_standby().iter().map(|w| w.age_us).max().unwrap_or(0) as f64 / 1e3));
+    "trace_wait" Lab Time "the traced commit waited #" "how long the client of the last `trace` waited for its answer, or has waited so far" => |m| millis_from_micros(m.shared.traces.last().map(|trace| trace.wait_us(m.shared.now)));
+    "released_by" Lab Text "traced commit released by: #" "the standby whose reply released the commit of the last `trace`; else none (it needed no reply), waiting, rule-change or cancel" => |m| text_or_unknown(m.shared.traces.last().and_then(CommitTrace::released_by));
     "slowest" Lab Time "slowest commit: #" "the longest commit latency, over the last pulse" => |m| millis_from_micros(m.writer.pulse.max_us);
     "rows" Node Count "rows of the writer on @: #" "rows of the writer that the node had at the last verify" => |m, n| count_or_unknown(last_verify_tally(m, n).map(|t| t.rows));
     "differing" Lab Count "rows that differ: #" "writer rows present on only one of the two: a node or the primary; over all nodes, at the last verify" => |m| count_or_unknown(differing_row_count(m));

@@ -25,6 +25,7 @@ pub enum ScreenPart {
     Compared,
     Timeline,
     Lag,
+    Trace,
     Latency,
     Rate,
     Slots,
@@ -32,7 +33,7 @@ pub enum ScreenPart {
 }
 
 /// The keyword of each part in lesson files.
-pub const SCREEN_PARTS: [(&str, ScreenPart); 14] = [
+pub const SCREEN_PARTS: [(&str, ScreenPart); 15] = [
     ("cluster", ScreenPart::Cluster),
     ("replication", ScreenPart::Replication),
     ("waiting", ScreenPart::Waiting),
@@ -43,6 +44,7 @@ pub const SCREEN_PARTS: [(&str, ScreenPart); 14] = [
     ("compared", ScreenPart::Compared),
     ("timeline", ScreenPart::Timeline),
     ("lag", ScreenPart::Lag),
+    ("trace", ScreenPart::Trace),
     ("latency", ScreenPart::Latency),
     ("rate", ScreenPart::Rate),
     ("slots", ScreenPart::Slots),

@@ -1,0 +1,123 @@
+//! `trace`: commits one transaction, and records its messages.
+
+use crate::model::commands::action::Action;
+use crate::model::commands::checks::{require_no_handover, require_primary};
+use crate::model::commands::facts::CommandFacts;
+use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::model::commands::syntax::spellings;
+use crate::model::commands::{Command, CommandOrigin};
+use crate::model::lab::journal::{Actor, Tone};
+use crate::model::network::links::LinkEnd;
+use crate::model::work::trace::{CommitTrace, TraceClock, TraceOutcome, TracePlan, TracedStandby};
+use crate::model::{Model, ModelMut, NodeName};
+
+/// The last two traces can be compared.
+const KEPT_TRACES: usize = 2;
+
+/// Traces one commit on the server that the clients write to, with their `synchronous_commit`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TraceCommand {
+    Commit,
+}
+
+spellings! {
+    TraceCommand;
+    "trace" "" "commit one transaction and draw its sequence diagram: the WAL, each standby's replies and the answer, with measured times":
+        [] => Commit;
+}
+
+impl TraceCommand {
+    /// The transaction changes no table, so it only observes the lab.
+    #[expect(clippy::unused_self, reason = "every family has this method")]
+    pub(super) fn facts(self) -> CommandFacts {
+        CommandFacts { read_only: true, ..CommandFacts::default() }
+    }
+}
+
+impl CommandHandler for TraceCommand {
+    fn validate(&self, model: Model) -> ValidationResult {
+        require_no_handover(model)?;
+        let server = model.write_target_node();
+        require_primary(server)?;
+        let Some(server) = server else { return Ok(()) };
+        let (name, end) = (&server.name, LinkEnd::Node(server.name.clone()));
+        if server.is_standby() {
+            return Err(format!("the clients write to {name}, which is a standby; `target primary` first"));
+        }
+        let faults = model.shared.links.faults_in_both_directions(&LinkEnd::Client, &end);
+        if faults.iter().any(|direction| direction.cut || direction.refuse) {
+            return Err(format!("no client can connect to {name}; `heal client {name}` first"));
+        }
+        // The relays watch one transaction at a time.
+        let mut others = model.shared.ops.values().filter(|op| op.group != model.number);
+        if others.any(|op| matches!(op.command, Some(Command::Trace(_)))) {
+            return Err("a trace is in progress in another group".to_owned());
+        }
+        Ok(())
+    }
+
+    fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
+        let primary = model.write_target_name().ok_or("there is no primary")?.clone();
+        if let Some((id, _)) = model.shared.ops.iter().find(|(_, op)| matches!(op.command, Some(Command::Trace(_)))) {
+            return Ok(Started::Merged(*id));
+        }
+        // A blocked commit keeps its server process even if its client leaves, so they must not pile up.
+        let is_open = |trace: &&CommitTrace| trace.outcome == TraceOutcome::Waiting && trace.plan.primary == primary;
+        if let Some(open) = model.shared.traces.last().filter(is_open) {
+            let state = open.summary(model.shared.now);
+            return Ok(Started::Immediate(format!("trace: the last one is still open. {state}"), Vec::new()));
+        }
+        let standbys = standbys_below(model.view(), &primary, &primary);
+        Ok(Started::Work(Action::Trace(TracePlan { primary, level: model.writer.plan.level, standbys })))
+    }
+
+    fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
+        let trace = model.shared.traces.iter().find(|trace| trace.op == ended.id);
+        trace.map_or((Tone::Plain, "trace: done".to_owned()), |trace| journal_message(model, trace))
+    }
+}
+
+/// The standbys that get their WAL through `upstream`, each followed by its own.
+fn standbys_below(model: Model, primary: &NodeName, upstream: &NodeName) -> Vec<TracedStandby> {
+    let regions = &model.shared.regions;
+    let mut all = Vec::new();
+    for node in model.standbys_of(upstream).filter(|node| node.name != *primary) {
+        all.push(TracedStandby {
+            node: node.name.clone(),
+            upstream: upstream.clone(),
+            application_name: node.application_name().to_owned(),
+            region: regions.region(&node.name).filter(|region| Some(*region) != regions.region(primary)).cloned(),
+        });
+        all.extend(standbys_below(model, primary, &node.name));
+    }
+    all
+}
+
+fn journal_message(model: Model, trace: &CommitTrace) -> (Tone, String) {
+    let missing = if trace.clock == TraceClock::ClientRelay { trace.clock.description() } else { "" };
+    (trace.tone(), format!("trace: {} {missing}", trace.summary(model.shared.now)).trim_end().to_owned())
+}
+
+/// Keeps the latest state of a trace. If its commit ends after its operation, the journal reports that.
+pub fn record_trace(model: &mut ModelMut, mut trace: CommitTrace) {
+    let (now, is_running) = (model.shared.now, model.shared.ops.contains_key(&trace.op));
+    trace.reported_at = now;
+    let last = model.shared.traces.last().filter(|last| last.op == trace.op);
+    if let Some(last) = last {
+        if !is_running && last.outcome != trace.outcome {
+            let (tone, text) = journal_message(model.view(), &trace);
+            model.log(Actor::Lab, tone, text);
+        }
+        model.shared.traces.pop();
+    } else if !is_running {
+        // A newer trace or a reset has ended it.
+        return;
+    }
+    let traces = &mut model.shared.traces;
+    for earlier in traces.iter_mut().filter(|earlier| earlier.outcome == TraceOutcome::Waiting) {
+        earlier.elapsed_us = earlier.wait_us(now);
+        earlier.outcome = TraceOutcome::Unknown("the client left for the next trace".to_owned());
+    }
+    traces.push(trace);
+    traces.drain(..traces.len().saturating_sub(KEPT_TRACES));
+}

@@ -1,0 +1,167 @@
+//! A traced commit in words: its result, and one sentence for each message.
+
+use crate::model::basics::terms::{CommitLevel, SyncState};
+use crate::model::basics::text::{format_micros, joined, singular_or_plural};
+use crate::model::lab::journal::Tone;
+use crate::model::work::trace::{CommitTrace, Release, TraceClock, TraceEvent, TraceMessage, TraceOutcome};
+use crate::model::{NodeName, Stamp};
+
+/// Microseconds as "0.4 ms", "502 ms" or "12.0 s": times that stand in one column need no smaller unit.
+pub fn format_trace_time(us: u64) -> String {
+    if us < 1_000 { format!("{:.1} ms", us as f64 / 1e3) } else { format_micros(us) }
+}
+
+impl TraceMessage {
+    /// Its label on an arrow.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Commit => "COMMIT",
+            Self::Wal => "WAL",
+            Self::Written => "written",
+            Self::Flushed => "flushed",
+            Self::Replayed => "replayed",
+            Self::Answer => "OK",
+        }
+    }
+}
+
+impl TraceClock {
+    /// Where the times were taken, and what is missing.
+    pub fn description(self) -> &'static str {
+        match self {
+            Self::HostRelays => "All times were taken in the relays on this host, on one clock.",
+            Self::SidecarRelays => "All times were taken in the relays of the sidecar, on one clock.",
+            Self::ClientRelay => "The links between the nodes are direct, so WAL and replies can't be observed.",
+        }
+    }
+}
+
+impl CommitTrace {
+    /// The rule at the commit, or "asynchronous".
+    pub fn rule_label(&self) -> &str {
+        Some(self.at_commit.rule.trim()).filter(|rule| !rule.is_empty()).unwrap_or("asynchronous")
+    }
+
+    /// A message's label on its arrow. An answer is "OK" only if it is one.
+    pub fn label_of(&self, event: &TraceEvent) -> &'static str {
+        match (event.message, &self.outcome) {
+            (TraceMessage::Answer, TraceOutcome::Cancelled) => "WARNING",
+            (TraceMessage::Answer, TraceOutcome::Unknown(_)) => "ERROR",
+            (message, _) => message.label(),
+        }
+    }
+
+    /// How the result rates for the client.
+    pub fn tone(&self) -> Tone {
+        match self.outcome {
+            TraceOutcome::Acknowledged => Tone::Plain,
+            TraceOutcome::Waiting | TraceOutcome::Cancelled => Tone::Warn,
+            TraceOutcome::Unknown(_) => Tone::Bad,
+        }
+    }
+
+    /// The value of the quantity `released_by`.
+    pub fn released_by(&self) -> Option<&str> {
+        match (self.release(), &self.outcome) {
+            (Some(Release::Reply(reply) | Release::Takeover(reply)), _) => reply.standby().map(NodeName::as_str),
+            (Some(Release::NoReplyRequired), _) => Some("none"),
+            (Some(Release::RuleChanged), _) => Some("rule-change"),
+            (_, TraceOutcome::Cancelled) => Some("cancel"),
+            (_, TraceOutcome::Waiting) => Some("waiting"),
+            (_, TraceOutcome::Acknowledged | TraceOutcome::Unknown(_)) => None,
+        }
+    }
+
+    /// The result by `now` in a sentence.
+    pub fn summary(&self, now: Stamp) -> String {
+        let [sentence, _] = self.summaries(now);
+        sentence
+    }
+
+    /// The result by `now`: in a sentence, and in a few words.
+    pub fn summaries(&self, now: Stamp) -> [String; 2] {
+        let (primary, wait) = (&self.plan.primary, format_trace_time(self.wait_us(now)));
+        let ok = |why: &str, short: &str| [format!("OK after {wait}: {why}."), format!("OK after {wait}: {short}.")];
+        match (self.release(), &self.outcome) {
+            (Some(Release::NoReplyRequired), _) if self.plan.level == CommitLevel::Off => {
+                ok(&format!("{primary} waited for nothing, not even for its own disk"), "waited for nothing")
+            }
+            (Some(Release::NoReplyRequired), _) => {
+                ok(&format!("{primary} waited for its own disk, and for no standby"), "no reply needed")
+            }
+            (Some(Release::Reply(reply)), _) => {
+                let (standby, stage) = (&reply.from, reply.message.label());
+                ok(
+                    &format!("the reply \"{stage}\" of {standby} released the commit"),
+                    &format!("released by {standby}"),
+                )
+            }
+            (Some(Release::Takeover(TraceEvent { from, .. })), _) => {
+                ok(&format!("{from} became synchronous, and its reply counted"), &format!("{from} took over"))
+            }
+            (Some(Release::RuleChanged), _) => {
+                let rule = &self.at_answer.rule;
+                ok(&format!("synchronous_standby_names changed to '{rule}'"), "the rule changed")
+            }
+            (Some(Release::Unobserved), _) => ok("the reply that released it was not observed", "reply not observed"),
+            (None, TraceOutcome::Cancelled) => [
+                format!("The wait was cancelled after {wait}: committed on {primary}, perhaps on no standby."),
+                format!("Wait cancelled after {wait}."),
+            ],
+            (None, TraceOutcome::Unknown(why)) => {
+                [format!("No OK after {wait}, so the outcome is unknown: {why}."), "No OK: outcome unknown.".to_owned()]
+            }
+            (None, TraceOutcome::Waiting | TraceOutcome::Acknowledged) => {
+                let what = self.describe_missing_replies().unwrap_or_else(|| format!("the answer of {primary}"));
+                let names = self.missing_replies().map(|(_, names)| joined(names, ", ")).filter(|n| !n.is_empty());
+                let short = names.map_or(String::new(), |names| format!(" for {names}"));
+                [format!("The commit has waited {wait} for {what}."), format!("Has waited {wait}{short}.")]
+            }
+        }
+    }
+
+    fn describe_missing_replies(&self) -> Option<String> {
+        let ((count, names), stage) = (self.missing_replies()?, self.required_stage()?.label());
+        let replies = singular_or_plural(count as u64, "reply", "replies");
+        Some(match names.len() {
+            n if n == count => format!("the {replies} \"{stage}\" of {}", joined(names, " and ")),
+            n if n > count => format!("{count} more {replies} \"{stage}\", of {}", joined(names, " or ")),
+            _ => format!("{count} more {replies}: too few standbys match {}", self.at_answer.rule),
+        })
+    }
+
+    /// One sentence about one of its messages.
+    pub fn describe_event(&self, event: &TraceEvent) -> String {
+        let TraceEvent { from, to, .. } = event;
+        let travel = format_trace_time(event.arrived_us.saturating_sub(event.sent_us));
+        let reports = |what: &str| format!("{from} reports that {what}{}.", self.describe_effect(event));
+        match event.message {
+            TraceMessage::Commit => format!("The client sends COMMIT to {to}, and waits for the answer."),
+            TraceMessage::Wal => format!("{from} sends the WAL with the commit record to {to}, which takes {travel}."),
+            TraceMessage::Written => reports("it has written the WAL to a file, but not yet to disk"),
+            TraceMessage::Flushed => reports("it has flushed the WAL to its disk"),
+            TraceMessage::Replayed => reports("it has replayed the commit, so its queries see it"),
+            TraceMessage::Answer => self.summary(self.reported_at),
+        }
+    }
+
+    /// What a reply means for the commit, as the end of a sentence.
+    fn describe_effect(&self, reply: &TraceEvent) -> String {
+        let (primary, Some(standby)) = (&self.plan.primary, reply.standby()) else { return String::new() };
+        let state = self.at_commit.states.get(standby).copied();
+        match self.required_stage() {
+            _ if self.releasing_reply() == Some(reply) => ": this reply releases the commit".to_owned(),
+            _ if reply.to.node() != Some(primary) => format!("; {primary} doesn't get this reply"),
+            _ if self.answer().is_some_and(|ok| ok.sent_us < reply.arrived_us) => {
+                format!("; {primary} has already answered the client")
+            }
+            None => format!("; {primary} doesn't wait for this"),
+            Some(_) if matches!(state, Some(SyncState::Async | SyncState::Potential)) => {
+                format!("; this doesn't count, because {standby} is {}", state.unwrap_or_default())
+            }
+            Some(stage) if reply.message < stage => format!("; the commit needs \"{}\"", stage.label()),
+            Some(stage) if self.first_reply(standby, stage) == Some(reply) => "; this reply counts".to_owned(),
+            Some(_) => String::new(),
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! The sequence diagram of a traced commit: a lane for the client and each server, and an arrow for each observed message.
+//!
+//! The last two traces stand side by side where both fit. The arrow keys step through the last one.
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use ratatui::style::Style;
+use ratatui::text::Line;
+
+use crate::model::work::trace::{CommitTrace, TraceClock, TraceEvent, TraceMessage, TraceOutcome, format_trace_time};
+use crate::model::{Model, NodeName, Stamp};
+use crate::ui::theme::Theme;
+use crate::ui::view::{Panel, View};
+use crate::ui::{prose, widgets};
+use lanes::{Lanes, TIME_WIDTH};
+use rows::Row;
+
+mod lanes;
+mod rows;
+
+/// A message that took this many microseconds has that time on its arrow.
+const LABELLED_TRAVEL_US: u64 = 5_000;
+/// From this inner height on, the sentence may take several lines and the legend is shown.
+const TALL: u16 = 14;
+
+/// Moves to another arrow. The panel's scroll offset is the number of the current one, from 1; at 0 the whole diagram is shown.
+pub(super) fn step(model: Model, view: &mut View, by: isize) {
+    let arrows = model.shared.traces.last().map_or(0, |trace| trace.events.len());
+    view.scroll.insert(Panel::Trace, view.scroll_offset(Panel::Trace).saturating_add_signed(by).min(arrows));
+}
+
+pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+    let (theme, now, focused) = (&view.theme, model.shared.now, view.focus == Panel::Trace);
+    let Some((last, earlier)) = model.shared.traces.split_last() else {
+        let inner = widgets::draw_panel_frame(buf, area, Panel::Trace.title(), focused, theme);
+        return widgets::draw_placeholder(buf, inner, "No commit is traced yet. `trace` sends one.", theme);
+    };
+    let number = view.scroll_offset(Panel::Trace).min(last.events.len());
+    let selected = number.checked_sub(1).map(|index| &last.events[index]);
+    let hint = match selected {
+        Some(_) => format!("↑↓ arrow {number} of {}", last.events.len()),
+        None if focused => "↓ steps".to_owned(),
+        None => String::new(),
+    };
+    let half = area.width / 2;
+    let fits_half = |trace: &CommitTrace| Lanes::min_width(trace) + 2 <= half;
+    let diagram = Diagram { trace: last, selected, now, theme };
+    match earlier.last().filter(|before| selected.is_none() && fits_half(before) && fits_half(last)) {
+        Some(trace) => {
+            Diagram { trace, ..diagram }.draw_framed(buf, Rect { width: half, ..area }, ("Before", ""), focused);
+            diagram.draw_framed(
+                buf,
+                Rect { x: area.x + half, width: area.width - half, ..area },
+                ("Now", &hint),
+                focused,
+            );
+        }
+        None => diagram.draw_framed(buf, area, (Panel::Trace.title(), &hint), focused),
+    }
+}
+
+/// One trace on the screen.
+#[derive(Clone, Copy)]
+struct Diagram<'a> {
+    trace: &'a CommitTrace,
+    /// The current arrow while stepping. Later ones are hidden.
+    selected: Option<&'a TraceEvent>,
+    now: Stamp,
+    theme: &'a Theme,
+}
+
+impl Diagram<'_> {
+    fn draw_framed(&self, buf: &mut Buffer, area: Rect, (name, hint): (&str, &str), focused: bool) {
+        let (rule, level) = (self.trace.rule_label(), self.trace.plan.level);
+        let width = usize::from(area.width).saturating_sub(4);
+        let titles = [format!("{name} · {rule} · synchronous_commit = {level}"), format!("{name} · {rule} · {level}")];
+        let title =
+            prose::first_fitting(titles, width).unwrap_or_else(|| prose::clip(&format!("{level} · {rule}"), width));
+        let has_hint = !hint.is_empty() && prose::width(&title) + prose::width(hint) + 2 <= width;
+        let inner = widgets::draw_panel_frame(buf, area, title, focused, self.theme);
+        if has_hint {
+            widgets::draw_top_corner_note(buf, area, Line::styled(hint, self.theme.key));
+        }
+        let margin = u16::from(inner.width >= Lanes::min_width(self.trace) + 10);
+        self.draw(buf, widgets::inset_horizontally(inner, margin));
+    }
+
+    fn draw(&self, buf: &mut Buffer, area: Rect) {
+        let lanes = Lanes::new(self.trace, self.selected, area);
+        let essential = rows::essential_count(self.trace, &lanes) as u16;
+        let mut text = self.text(area, &lanes);
+        // The arrows that tell the story come before the summary, but not before the sentence of the current arrow.
+        if self.selected.is_none() && self.trace.clock != TraceClock::ClientRelay {
+            text.truncate(usize::from(area.height.saturating_sub(essential + 1)));
+        }
+        lanes.draw_captions(buf, widgets::top_rows(area, 1), self.trace, self.theme);
+        let mut rest = widgets::skip_top_rows(area, 1);
+        let height = usize::from(rest.height).saturating_sub(text.len());
+        let (mut is_waiting, mut is_hidden) = (false, false);
+        for row in rows::select(self.trace, &lanes, self.selected, height) {
+            let line = widgets::top_rows(rest, 1);
+            lanes.draw_lifelines(buf, line, matches!(row, Row::Gap(_)), is_waiting && !is_hidden, self.theme);
+            match row {
+                _ if is_hidden => {}
+                Row::Arrow(event) => {
+                    self.draw_arrow(buf, line, &lanes, event);
+                    is_waiting =
+                        (is_waiting || event.message == TraceMessage::Commit) && event.message != TraceMessage::Answer;
+                    is_hidden = self.selected == Some(event);
+                }
+                Row::Gap(us) => self.draw_gap(buf, line, &lanes, us, is_waiting),
+                Row::Missing(standby) => self.draw_missing_reply(buf, line, &lanes, standby),
+                Row::Open => {
+                    let label = if self.trace.outcome == TraceOutcome::Waiting { "waits" } else { "no OK" };
+                    widgets::draw_text_at(buf, line, line.x + 2, line.y, label, self.theme.warn.bold());
+                    lanes.draw_time(
+                        buf,
+                        line,
+                        &format_trace_time(self.trace.wait_us(self.now)),
+                        self.theme.warn.bold(),
+                    );
+                }
+            }
+            rest = widgets::skip_top_rows(rest, 1);
+        }
+        let blank = u16::from(usize::from(rest.height) > text.len());
+        widgets::lines(buf, widgets::skip_top_rows(rest, blank), text);
+    }
+
+    /// The current arrow's sentence or the summary, and what the diagram leaves out.
+    fn text(&self, area: Rect, lanes: &Lanes) -> Vec<Line<'static>> {
+        let (trace, width, is_tall) = (self.trace, usize::from(area.width), area.height >= TALL);
+        let mut lines = if let Some(event) = self.selected {
+            prose::wrap(&trace.describe_event(event), self.theme.strong, width)
+        } else {
+            let [long, short] = trace.summaries(self.now);
+            let summary = if is_tall || prose::width(&long) <= width { long } else { short };
+            prose::wrap(&summary, self.theme.strong.patch(widgets::tone(self.theme, trace.tone())), width)
+        };
+        if is_tall || trace.clock == TraceClock::ClientRelay {
+            lines.extend(prose::wrap(trace.clock.description(), self.theme.dim, width));
+        }
+        if lanes.omitted > 0 {
+            lines.push(Line::styled(format!("{} more standbys don't fit.", lanes.omitted), self.theme.dim));
+        }
+        lines
+    }
+
+    fn draw_arrow(&self, buf: &mut Buffer, line: Rect, lanes: &Lanes, event: &TraceEvent) {
+        let (Some(from), Some(to)) = (lanes.x_of(event.from.node()), lanes.x_of(event.to.node())) else { return };
+        let releases = self.trace.releasing_reply() == Some(event);
+        let style = match event.message {
+            _ if releases => self.theme.good.bold(),
+            TraceMessage::Answer => self.theme.strong.patch(widgets::tone(self.theme, self.trace.tone())),
+            TraceMessage::Commit => self.theme.strong,
+            TraceMessage::Wal => self.theme.primary,
+            TraceMessage::Written | TraceMessage::Flushed | TraceMessage::Replayed => self.theme.standby,
+        };
+        let shaft = "─".repeat(usize::from(from.abs_diff(to) - 2));
+        let (x, arrow) = if from < to { (from, format!("├{shaft}▶")) } else { (to + 1, format!("◀{shaft}┤")) };
+        widgets::draw_text_at(buf, line, x, line.y, &arrow, style);
+        let (word, mark) = (self.trace.label_of(event), if releases { "✔ " } else { "" });
+        let travel = event.arrived_us.saturating_sub(event.sent_us);
+        let timed = (travel >= LABELLED_TRAVEL_US).then(|| format!(" {mark}{word} ({}) ", format_trace_time(travel)));
+        let labels =
+            timed.into_iter().chain([format!(" {mark}{word} "), format!("{}{word}", mark.trim()), word.to_owned()]);
+        let shaft = if from < to { from + 1..to - 1 } else { to + 2..from };
+        lanes.draw_label(buf, line, shaft, labels.collect(), style);
+        let style = if releases || event.message == TraceMessage::Answer { style } else { Style::new() };
+        lanes.draw_time(buf, line, &format_trace_time(event.at_us()), style);
+        if releases {
+            let x = lanes.time_x + TIME_WIDTH + 1;
+            let note = prose::first_fitting(["releases the commit"], usize::from(line.right().saturating_sub(x)));
+            widgets::draw_text_at(buf, line, x, line.y, note.unwrap_or_default(), style);
+        }
+        if self.selected == Some(event) {
+            buf.set_style(line, self.theme.selected);
+        }
+    }
+
+    fn draw_gap(&self, buf: &mut Buffer, line: Rect, lanes: &Lanes, us: u64, is_waiting: bool) {
+        if is_waiting {
+            widgets::draw_text_at(buf, line, line.x + 2, line.y, "waits", self.theme.warn.bold());
+        }
+        lanes.draw_time(buf, line, &format!("+{}", format_trace_time(us)), self.theme.dim);
+    }
+
+    /// A dashed line without a head: this message was not observed.
+    fn draw_missing_reply(&self, buf: &mut Buffer, line: Rect, lanes: &Lanes, standby: &NodeName) {
+        let (Some(left), Some(right)) = (lanes.x_of(Some(&self.trace.plan.primary)), lanes.x_of(Some(standby))) else {
+            return;
+        };
+        let (style, stage) = (self.theme.bad, self.trace.required_stage().map_or("", TraceMessage::label));
+        widgets::draw_text_at(
+            buf,
+            line,
+            left + 1,
+            line.y,
+            &format!("{}✖", "╌".repeat(usize::from(right - left - 1))),
+            style,
+        );
+        let labels = vec![format!(" no \"{stage}\" "), " no reply ".to_owned(), "no reply".to_owned()];
+        lanes.draw_label(buf, line, left + 1..right, labels, style.bold());
+        lanes.draw_time(buf, line, "missing", style);
+    }
+}

@@ -1,0 +1,88 @@
+//! The rows of a sequence diagram. Where not all messages fit, those stay that decide the commit.
+
+use std::cmp::Reverse;
+
+use crate::model::NodeName;
+use crate::model::work::trace::{CommitTrace, TraceEvent, TraceMessage, TraceOutcome};
+use crate::ui::trace::lanes::Lanes;
+
+/// A pause of this many microseconds gets a row, if it is also a quarter of the whole trace.
+const MIN_GAP_US: u64 = 15_000;
+
+/// One line of the diagram.
+#[derive(Clone, Copy)]
+pub(super) enum Row<'a> {
+    Arrow(&'a TraceEvent),
+    /// Nothing passed for this many microseconds.
+    Gap(u64),
+    /// The commit lacks the reply of this standby.
+    Missing(&'a NodeName),
+    /// The client has no answer.
+    Open,
+}
+
+/// How much a row matters, the most first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Importance {
+    /// The client's messages, and the current arrow.
+    Always,
+    /// The WAL and the one reply that matters, of the standby with this rank.
+    Essential(usize),
+    /// A pause of this length.
+    Pause(Reverse<u64>),
+    /// Another reply of the standby with this rank.
+    Detail(usize, Reverse<TraceMessage>),
+}
+
+/// All rows that have lanes, in order.
+fn all_rows<'a>(trace: &'a CommitTrace, lanes: &Lanes, selected: Option<&TraceEvent>) -> Vec<(Importance, Row<'a>)> {
+    let rank = |node: &NodeName| lanes.ranked.iter().position(|ranked| *ranked == node);
+    let key_reply = |node: &NodeName| {
+        let required = trace.required_stage().and_then(|stage| trace.first_reply(node, stage));
+        required.or_else(|| trace.events.iter().rfind(|event| event.standby() == Some(node)))
+    };
+    let span = trace.events.last().map_or(0, TraceEvent::at_us);
+    let (mut rows, mut previous_us) = (Vec::new(), 0);
+    for event in trace.events.iter().filter(|e| lanes.x_of(e.from.node()).and(lanes.x_of(e.to.node())).is_some()) {
+        let gap = event.at_us().saturating_sub(std::mem::replace(&mut previous_us, event.at_us()));
+        if gap >= MIN_GAP_US.max(span / 4) {
+            rows.push((Importance::Pause(Reverse(gap)), Row::Gap(gap)));
+        }
+        let importance = match event.standby().filter(|_| selected != Some(event)).and_then(|n| Some((n, rank(n)?))) {
+            None => Importance::Always,
+            Some((node, rank)) if event.message == TraceMessage::Wal || key_reply(node) == Some(event) => {
+                Importance::Essential(rank)
+            }
+            Some((_, rank)) => Importance::Detail(rank, Reverse(event.message)),
+        };
+        rows.push((importance, Row::Arrow(event)));
+    }
+    if trace.answer().is_none() && trace.outcome != TraceOutcome::Acknowledged {
+        for node in trace.missing_replies().into_iter().flat_map(|(_, names)| names) {
+            rows.extend(rank(node).map(|rank| (Importance::Essential(rank), Row::Missing(node))));
+        }
+        rows.push((Importance::Always, Row::Open));
+    }
+    rows
+}
+
+/// How many rows tell the story.
+pub(super) fn essential_count(trace: &CommitTrace, lanes: &Lanes) -> usize {
+    let is_essential =
+        |(importance, _): &&(Importance, Row)| matches!(importance, Importance::Always | Importance::Essential(_));
+    all_rows(trace, lanes, None).iter().filter(is_essential).count()
+}
+
+/// The `height` most important rows, in order.
+pub(super) fn select<'a>(
+    trace: &'a CommitTrace,
+    lanes: &Lanes,
+    selected: Option<&TraceEvent>,
+    height: usize,
+) -> Vec<Row<'a>> {
+    let mut rows: Vec<_> = all_rows(trace, lanes, selected).into_iter().enumerate().collect();
+    rows.sort_by_key(|(_, (importance, _))| *importance);
+    rows.truncate(height);
+    rows.sort_by_key(|(at, _)| *at);
+    rows.into_iter().map(|(_, (_, row))| row).collect()
+}
