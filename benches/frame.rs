@@ -1,5 +1,5 @@
 //! One frame of a lab of 16 nodes: a sample of every node processed, then the whole screen of 200 by 50 drawn and compared with
-//! the frame before.
+//! the frame before. Two cases have the timeline of an incident, or the graph of lag, in front.
 
 use std::process::ExitCode;
 use std::time::Instant;
@@ -8,10 +8,10 @@ use crate::common::{Bench, Goal, Run, Spread, ms};
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use replab::model::lab::messages::Msg;
-use replab::model::nodes::sample::{NodeObservation, Observation};
+use replab::model::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab::model::work::ledger::{Ack, IdRange};
 use replab::model::{Lab, Lsn, Model, Stamp, update};
-use replab::ui::{self, ColourMode, Shade, View};
+use replab::ui::{self, ColourMode, Panel, Shade, View};
 
 const SIZE: (u16, u16) = (200, 50);
 const FRAMES: usize = 2_000;
@@ -25,13 +25,19 @@ pub fn run() -> ExitCode {
 }
 
 async fn frames(bench: &mut Bench) -> Run<()> {
-    for (case, model) in [("idle", crate::models::live(15, "")), ("loaded", loaded())] {
+    let cases = [
+        ("idle", crate::models::live(15, ""), Panel::Cluster, ""),
+        ("loaded", loaded(), Panel::Cluster, ""),
+        ("timeline", after_incident(), Panel::Timeline, "❄ frozen"),
+        ("lag", loaded(), Panel::Lag, "0 B ┤"),
+    ];
+    for (case, model, focus, expected) in cases {
         let case = format!("{case} 16 nodes 200x50 ms");
         if !bench.wants(&case) {
             continue;
         }
         bench.quiet().await;
-        let [updates, draws] = measure(bench, model)?;
+        let [updates, draws] = measure(bench, model, focus, expected)?;
         let all: Vec<f64> = updates.iter().zip(&draws).map(|(a, b)| a + b).collect();
         let (update, draw, all) = (Spread::of(&updates), Spread::of(&draws), Spread::of(&all));
         bench.report(&case, &format!("update {update:.3} ms, draw {draw:.3} ms, both {all:.3} ms"));
@@ -50,10 +56,27 @@ fn loaded() -> Lab {
     model
 }
 
-/// Milliseconds of each update and each drawing.
-fn measure(bench: &Bench, mut model: Lab) -> Run<[Vec<f64>; 2]> {
+/// The same after each standby was frozen for a while, one after the other.
+fn after_incident() -> Lab {
+    let mut model = loaded();
+    for step in 0..20_usize {
+        let at = model.shared.now.plus_ms(1_000);
+        for (standby, state) in [(step, NodeState::Frozen), (step.saturating_sub(4), NodeState::Running)] {
+            let Some(node) = model.groups[0].nodes.get(standby).filter(|_| standby > 0) else { continue };
+            let msg = Msg::Observed(Observation::Node(node.name.clone(), NodeObservation::State(state)));
+            update(&mut model, at, msg);
+        }
+        model.groups[0].nodes.iter_mut().for_each(|node| node.seen = Some(at));
+        update(&mut model, at, Msg::Tick);
+    }
+    model
+}
+
+/// Milliseconds of each update and each drawing. It is an error if the last frame lacks the `expected` text.
+fn measure(bench: &Bench, mut model: Lab, focus: Panel, expected: &str) -> Run<[Vec<f64>; 2]> {
     let mut terminal = Terminal::new(TestBackend::new(SIZE.0, SIZE.1))?;
-    let view = View { size: SIZE, ..View::new(ColourMode::Full, Shade::Dark) };
+    let mut view = View { size: SIZE, ..View::new(ColourMode::Full, Shade::Dark) };
+    view.focus_on(focus);
     let mut values = [Vec::new(), Vec::new()];
     for frame in 0..WARM + bench.rounds(FRAMES) {
         let messages = messages(model.first_group(), frame as u64);
@@ -70,7 +93,8 @@ fn measure(bench: &Bench, mut model: Lab) -> Run<[Vec<f64>; 2]> {
             values[1].push(ms(began));
         }
     }
-    Ok(values)
+    let drawn: String = terminal.backend().buffer().content.iter().map(ratatui::buffer::Cell::symbol).collect();
+    if drawn.contains(expected) { Ok(values) } else { Err(format!("the frame has no `{expected}`").into()) }
 }
 
 /// What comes in before a frame: more than a real one, where a node is sampled four times a second.

@@ -26,5 +26,6 @@ mod screens;
 mod setup_cases;
 mod spoilers;
 mod tasks;
+mod timeline;
 mod waits;
 mod watch;

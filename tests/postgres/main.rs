@@ -42,6 +42,7 @@ mod settings;
 mod shortfall;
 mod slots;
 mod split_brain;
+mod timeline;
 mod watch;
 mod writers;
 
