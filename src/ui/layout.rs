@@ -3,21 +3,19 @@
 use ratatui::layout::Rect;
 
 use crate::model::Model;
+use crate::ui::large_text;
 use crate::ui::pane::Pane;
 use crate::ui::view::{Panel, View};
 use crate::ui::widgets::{skip_top_rows, top_rows};
-use crate::ui::{large_text, subscriptions};
 
 pub(super) mod lesson;
+mod sandbox;
 
 /// Below this width and height the screen says so instead of drawing.
 pub(super) const MIN_SIZE: (u16, u16) = (60, 16);
 
 /// Columns and lines that a diagram needs, with its frame.
 const DIAGRAM: (u16, u16) = (80, 10);
-
-/// Lines of charts at least.
-const CHARTS: u16 = 9;
 
 /// Lines of the shell pane with its title, at least: while it has the keys, and while it hasn't.
 const SHELL_FOCUSED: u16 = 7;
@@ -125,90 +123,16 @@ impl PaneAllocator<'_> {
         let mut deck: Vec<Panel> = self.requested_panels().collect();
         let others = Panel::all_available(self.model).into_iter().filter(|panel| !deck.contains(panel));
         deck.extend(others.collect::<Vec<_>>());
-        let is_placed = |panel: &Panel| self.panes.iter().any(|pane| pane.panel == *panel);
-        deck.retain(|panel| !matches!(panel, Panel::Cluster | Panel::Lesson) && !is_placed(panel));
+        deck.retain(|panel| !matches!(panel, Panel::Cluster | Panel::Lesson) && !self.is_placed(*panel));
         deck
     }
 
-    /// Gives all panels that have no pane this one, with a tab for each.
-    fn place_other_panels(&mut self, area: Rect) {
-        let deck = self.unplaced_panels();
-        if let Some(panel) = self.view.last_focused_panel(&deck) {
-            self.panes.push(Pane { panel, area, deck });
-        }
-    }
-
-    /// Whether a diagram or the watched rows are in front of the tabs, given that these panels have a pane of their own.
-    fn shows_diagram(&self, own_panes: &[Panel]) -> bool {
-        let mut deck = self.unplaced_panels();
-        deck.retain(|panel| !own_panes.contains(panel));
-        self.view.last_focused_panel(&deck).is_some_and(|panel| panel.is_diagram() || panel == Panel::Rows)
+    fn is_placed(&self, panel: Panel) -> bool {
+        self.panes.iter().any(|pane| pane.panel == panel)
     }
 
     fn has_groups(&self) -> bool {
         !self.model.shared.group_names.is_empty()
-    }
-
-    fn lay_out_wide(&mut self, body: Rect) {
-        let (upper, foot) = split_rows(body, body.height - (body.height / 5).clamp(7, 14));
-        self.place_panel(Panel::Journal, foot);
-        // The cluster panel is wider where it shows several groups.
-        let (share, widest) = if self.has_groups() { (47, 110) } else { (38, 76) };
-        let (left, right) = split_columns(upper, (body.width * share / 100).clamp(46, widest));
-        let (cluster, words) = split_rows(left, left.height - if left.height < 24 { 6 } else { 8 });
-        self.place_panel(Panel::Cluster, cluster);
-        self.place_panel(Panel::Words, words);
-        self.lay_out_wide_right_side(right);
-    }
-
-    fn lay_out_wide_right_side(&mut self, right: Rect) {
-        let (standbys, table) =
-            (self.model.nodes.len().saturating_sub(1) as u16, subscriptions::table_height(self.model));
-        // Without standbys there are only subscriptions, and no commit waits.
-        let (lines, share) = if standbys == 0 && table > 0 { (2, 70) } else { (standbys.max(1) * 2 + 4, 55) };
-        let (above, charts) = split_rows(right, right.height - (right.height * 34 / 100).clamp(CHARTS, 16));
-        // A line for each standby comes before space for waiting commits.
-        let least = (standbys + table + 3).min(above.height.saturating_sub(4));
-        let (replication, commits) = split_rows(above, (lines + table).min((above.height * share / 100).max(least)));
-        self.place_panel(Panel::Replication, replication);
-        if self.shows_diagram(&[Panel::Commits, Panel::Writes, Panel::Latency]) {
-            return self.place_other_panels(commits.union(charts));
-        }
-        self.place_panel(Panel::Commits, commits);
-        let is_asked = self.requested_panels().next().is_some();
-        let is_narrow = !is_asked && charts.width < 90;
-        let (writes, rest) = split_columns(charts, charts.width * if is_narrow { 50 } else { 36 } / 100);
-        self.place_panel(Panel::Writes, writes);
-        if is_narrow || is_asked {
-            return self.place_other_panels(rest);
-        }
-        let (latency, rest) = split_columns(rest, rest.width / 2);
-        self.place_panel(Panel::Latency, latency);
-        self.place_other_panels(rest);
-    }
-
-    fn lay_out_medium(&mut self, body: Rect) {
-        // Boxes and lag bars take two lines for each standby. They get one more line where that is enough, unless a verdict needs it.
-        let (usual, wanted) = (body.height * 40 / 100, self.model.nodes.len() as u16 * 2 + 1);
-        let grows = wanted == usual + 1 && self.model.verification.is_none() && !self.has_groups();
-        let (upper, rest) = split_rows(body, usual + u16::from(grows));
-        let replication = self.place_cluster_at_left(upper);
-        self.place_panel(Panel::Replication, replication);
-        if self.shows_diagram(&[]) {
-            return self.place_other_panels(rest);
-        }
-        let (middle, rest) = split_rows(rest, rest.height.div_ceil(2));
-        let (words, commits) = split_columns(middle, body.width * 48 / 100);
-        self.place_panel(Panel::Words, words);
-        self.place_panel(Panel::Commits, commits);
-        self.place_other_panels(rest);
-    }
-
-    /// Returns the area next to the cluster. Side-by-side boxes need more width than a list; the subscriptions of several groups need that area.
-    fn place_cluster_at_left(&mut self, area: Rect) -> Rect {
-        let (cluster, right) = split_columns(area, area.width * if self.has_groups() { 43 } else { 45 } / 100);
-        self.place_panel(Panel::Cluster, cluster);
-        right
     }
 
     /// The cluster, the lesson and the shell. The focused shell's size doesn't depend on the text, so that its programs rarely redraw.
@@ -246,12 +170,5 @@ impl PaneAllocator<'_> {
         }
         self.place_panel(P::Lesson, top_rows(rest, text));
         self.place_panel(P::Shell, skip_top_rows(rest, text));
-    }
-
-    fn lay_out_narrow(&mut self, body: Rect) {
-        let lines = (self.model.nodes.len() + self.model.shared.group_names.len()) as u16 + 2;
-        let (cluster, rest) = split_rows(body, lines.clamp(3, body.height.max(6) / 2));
-        self.place_panel(Panel::Cluster, cluster);
-        self.place_other_panels(rest);
     }
 }

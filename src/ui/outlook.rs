@@ -27,9 +27,12 @@ pub(super) fn render(buf: &mut Buffer, screen: &ScreenLayout, model: Model, view
 /// A wide pane, or two side by side, whose lower frame has no note.
 fn free_frame(screen: &ScreenLayout) -> Option<Rect> {
     let area = |panel| screen.pane(panel).filter(|pane| pane.deck.is_empty()).map(|pane| pane.area);
-    let pair = area(Panel::Words).zip(area(Panel::Commits)).filter(|(a, b)| a.y == b.y && a.bottom() == b.bottom());
+    let beside = area(Panel::Commits).or_else(|| area(Panel::Lag));
+    let pair = area(Panel::Words).zip(beside).filter(|(a, b)| a.y == b.y && a.bottom() == b.bottom());
     let wide = area(Panel::Replication).filter(|area| area.width >= 80);
-    let found = pair.map(|(words, commits)| words.union(commits)).or(wide).or_else(|| area(Panel::Commits));
+    let found = pair.map(|(words, beside)| words.union(beside)).or(wide);
+    let found =
+        found.or_else(|| area(Panel::Commits).into_iter().chain(area(Panel::Writes)).max_by_key(|area| area.width));
     found.or_else(|| area(Panel::Cluster)).filter(|area| area.height > 2)
 }
 
