@@ -7,12 +7,14 @@ use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
 
-use crate::model::work::trace::{CommitTrace, TraceClock, TraceEvent, TraceMessage, TraceOutcome, format_trace_time};
+use crate::model::work::trace::{
+    CommitTrace, Release, TraceClock, TraceEvent, TraceMessage, TraceOutcome, format_trace_time,
+};
 use crate::model::{Model, NodeName, Stamp};
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
 use crate::ui::{prose, widgets};
-use lanes::{Lanes, TIME_WIDTH};
+use lanes::Lanes;
 use rows::Row;
 
 mod lanes;
@@ -20,6 +22,8 @@ mod rows;
 
 /// A message that took this many microseconds has that time on its arrow.
 const LABELLED_TRAVEL_US: u64 = 5_000;
+/// Columns that each of two diagrams needs beyond its lanes: for its frame, and for the standbys' roles.
+const PAIR_MARGIN: u16 = 6;
 /// From this inner height on, the sentence may take several lines and the legend is shown.
 const TALL: u16 = 14;
 
@@ -43,7 +47,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
         None => String::new(),
     };
     let half = area.width / 2;
-    let fits_half = |trace: &CommitTrace| Lanes::min_width(trace) + 2 <= half;
+    let fits_half = |trace: &CommitTrace| Lanes::min_width(trace) + PAIR_MARGIN <= half;
     let diagram = Diagram { trace: last, selected, now, theme };
     match earlier.last().filter(|before| selected.is_none() && fits_half(before) && fits_half(last)) {
         Some(trace) => {
@@ -87,11 +91,13 @@ impl Diagram<'_> {
 
     fn draw(&self, buf: &mut Buffer, area: Rect) {
         let lanes = Lanes::new(self.trace, self.selected, area);
-        let essential = rows::essential_count(self.trace, &lanes) as u16;
+        // The summary yields to the arrows that tell the story, and to all arrows if the margin says the same.
+        let is_in_margin =
+            lanes.has_notes && matches!(self.trace.release(), Some(Release::NoReplyRequired | Release::Reply(_)));
+        let needed = rows::count(self.trace, &lanes, is_in_margin) as u16;
         let mut text = self.text(area, &lanes);
-        // The arrows that tell the story come before the summary, but not before the sentence of the current arrow.
         if self.selected.is_none() && self.trace.clock != TraceClock::ClientRelay {
-            text.truncate(usize::from(area.height.saturating_sub(essential + 1)));
+            text.truncate(usize::from(area.height.saturating_sub(needed + 1)));
         }
         lanes.draw_captions(buf, widgets::top_rows(area, 1), self.trace, self.theme);
         let mut rest = widgets::skip_top_rows(area, 1);
@@ -166,13 +172,9 @@ impl Diagram<'_> {
             timed.into_iter().chain([format!(" {mark}{word} "), format!("{}{word}", mark.trim()), word.to_owned()]);
         let shaft = if from < to { from + 1..to - 1 } else { to + 2..from };
         lanes.draw_label(buf, line, shaft, labels.collect(), style);
-        let style = if releases || event.message == TraceMessage::Answer { style } else { Style::new() };
-        lanes.draw_time(buf, line, &format_trace_time(event.at_us()), style);
-        if releases {
-            let x = lanes.time_x + TIME_WIDTH + 1;
-            let note = prose::first_fitting(["releases the commit"], usize::from(line.right().saturating_sub(x)));
-            widgets::draw_text_at(buf, line, x, line.y, note.unwrap_or_default(), style);
-        }
+        let is_marked = releases || event.message == TraceMessage::Answer;
+        lanes.draw_time(buf, line, &format_trace_time(event.at_us()), if is_marked { style } else { Style::new() });
+        lanes.draw_note(buf, line, &self.trace.annotate_event(event), if is_marked { style } else { self.theme.dim });
         if self.selected == Some(event) {
             buf.set_style(line, self.theme.selected);
         }

@@ -26,8 +26,14 @@ const SEEDS: std::ops::RangeInclusive<u32> = 1..=3;
 /// A test that `cargo test` leaves out takes some minutes at most. Its program may have to be compiled first.
 const TEST_LIMIT: Duration = Duration::from_mins(15);
 /// Tests that depend on the PostgreSQL version. The others run only on 18, and so do exercises, whose numbers begin with these.
-const BY_VERSION: [&str; 5] =
-    ["facts::", "failover::manual_and_automatic_failover", "settings::", "shortfall::each_setting", "slots::"];
+const BY_VERSION: [&str; 6] = [
+    "facts::",
+    "failover::manual_and_automatic_failover",
+    "settings::",
+    "shortfall::each_setting",
+    "slots::",
+    "trace::commit_lsn",
+];
 const EXERCISES: [char; 3] = ['4', '5', '6'];
 /// Manual-only tests: they write screenshots, search without a time limit, or are run by other tests.
 const MANUAL_ONLY: [&str; 3] = ["e2e::screenshots::", "mismatches::hunt", "runner::"];

@@ -27,5 +27,6 @@ mod setup_cases;
 mod spoilers;
 mod tasks;
 mod timeline;
+mod trace;
 mod waits;
 mod watch;

@@ -43,6 +43,7 @@ mod shortfall;
 mod slots;
 mod split_brain;
 mod timeline;
+mod trace;
 mod watch;
 mod writers;
 

@@ -13,7 +13,10 @@ use crate::ui::theme::Theme;
 use crate::ui::{prose, widgets};
 
 /// Columns for a time such as "+502 ms".
-pub(super) const TIME_WIDTH: u16 = 7;
+const TIME_WIDTH: u16 = 7;
+/// Columns for the notes in the margin, which are there if the lanes still have this many columns to spare.
+const NOTE_WIDTH: u16 = 23;
+const SPARE_WIDTH: u16 = 15;
 /// The least distance between two lanes: with "COMMIT" between them, with "replayed", and without a label.
 const CLIENT_GAP: u16 = 9;
 const REPLY_GAP: u16 = 10;
@@ -29,7 +32,8 @@ pub(super) struct Lanes<'a> {
     /// How many standbys have no lane.
     pub omitted: usize,
     /// The first column of the times.
-    pub time_x: u16,
+    time_x: u16,
+    pub has_notes: bool,
 }
 
 /// The least distance of each of these servers' lanes from the lane before it; the primary's comes first.
@@ -70,7 +74,8 @@ impl<'a> Lanes<'a> {
             shown.remove(last);
         }
         let mut gaps = min_gaps(trace, &shown);
-        for _ in width_with_times(&gaps)..area.width {
+        let has_notes = width_with_times(&gaps) + SPARE_WIDTH + NOTE_WIDTH <= area.width;
+        for _ in width_with_times(&gaps)..area.width - if has_notes { NOTE_WIDTH } else { 0 } {
             if let Some(narrowest) = gaps.iter_mut().rev().min_by_key(|gap| **gap).filter(|gap| **gap < MAX_GAP) {
                 *narrowest += 1;
             }
@@ -82,7 +87,7 @@ impl<'a> Lanes<'a> {
             columns.push((Some(node), x));
         }
         ranked.sort_by_key(|node| rank(node));
-        Self { columns, omitted: trace.plan.standbys.len() - ranked.len(), ranked, time_x: x + 2 }
+        Self { columns, omitted: trace.plan.standbys.len() - ranked.len(), ranked, time_x: x + 2, has_notes }
     }
 
     /// The column of a node's lane, or of the client's; None if it has none.
@@ -133,6 +138,20 @@ impl<'a> Lanes<'a> {
         let next_lane = self.columns.iter().map(|(_, x)| *x).find(|x| *x > shaft.start).unwrap_or(shaft.end);
         let spare = (next_lane.min(shaft.end) - shaft.start).saturating_sub(prose::width(&label) as u16);
         widgets::draw_text_at(buf, line, shaft.start + spare / 2, line.y, &label, style);
+    }
+
+    pub fn draw_note(&self, buf: &mut Buffer, line: Rect, note: &str, style: Style) {
+        let x = self.time_x + TIME_WIDTH + 2;
+        if self.has_notes {
+            widgets::draw_text_at(
+                buf,
+                line,
+                x,
+                line.y,
+                &prose::clip(note, usize::from(line.right().saturating_sub(x))),
+                style,
+            );
+        }
     }
 
     pub fn draw_time(&self, buf: &mut Buffer, line: Rect, time: &str, style: Style) {

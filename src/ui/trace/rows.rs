@@ -66,10 +66,11 @@ fn all_rows<'a>(trace: &'a CommitTrace, lanes: &Lanes, selected: Option<&TraceEv
     rows
 }
 
-/// How many rows tell the story.
-pub(super) fn essential_count(trace: &CommitTrace, lanes: &Lanes) -> usize {
-    let is_essential =
-        |(importance, _): &&(Importance, Row)| matches!(importance, Importance::Always | Importance::Essential(_));
+/// How many rows tell the story; or how many there are, `with_details`.
+pub(super) fn count(trace: &CommitTrace, lanes: &Lanes, with_details: bool) -> usize {
+    let is_essential = |(importance, _): &&(Importance, Row)| {
+        with_details || matches!(importance, Importance::Always | Importance::Essential(_))
+    };
     all_rows(trace, lanes, None).iter().filter(is_essential).count()
 }
 

@@ -145,6 +145,25 @@ impl CommitTrace {
         }
     }
 
+    /// A few words about one of its messages, for the margin of the diagram.
+    pub fn annotate_event(&self, event: &TraceEvent) -> String {
+        let TraceEvent { from, to, .. } = event;
+        match event.message {
+            _ if self.releasing_reply() == Some(event) => "releases the commit".to_owned(),
+            TraceMessage::Commit => "the client waits".to_owned(),
+            TraceMessage::Wal => format!("the change goes to {to}"),
+            TraceMessage::Written => format!("in a file on {from}"),
+            TraceMessage::Flushed => format!("on the disk of {from}"),
+            TraceMessage::Replayed => format!("visible on {from}"),
+            TraceMessage::Answer if self.release() == Some(Release::NoReplyRequired) => {
+                "waited for no standby".to_owned()
+            }
+            TraceMessage::Answer => {
+                self.releasing_reply().map_or(String::new(), |reply| format!("waited for {}", reply.from))
+            }
+        }
+    }
+
     /// What a reply means for the commit, as the end of a sentence.
     fn describe_effect(&self, reply: &TraceEvent) -> String {
         let (primary, Some(standby)) = (&self.plan.primary, reply.standby()) else { return String::new() };
