@@ -23,6 +23,7 @@ mod scrub;
 mod share;
 #[path = "../tests/support/skip.rs"]
 mod skip;
+mod testdb;
 mod watch;
 mod writer;
 
@@ -30,7 +31,7 @@ use std::process::ExitCode;
 
 type Run = fn() -> ExitCode;
 
-const BENCHES: [(&str, Run); 12] = [
+const BENCHES: [(&str, Run); 13] = [
     ("bring_up", bring_up::run),
     ("check", check::run),
     ("diff", diff::run),
@@ -41,6 +42,7 @@ const BENCHES: [(&str, Run); 12] = [
     ("relay", relay::run),
     ("scrub", scrub::run),
     ("share", share::run),
+    ("testdb", testdb::run),
     ("watch", watch::run),
     ("writer", writer::run),
 ];

@@ -118,7 +118,7 @@ impl<R: Runtime> LabSession<R> {
         tokio::spawn(forward_workload_requests(Arc::clone(&context), workload_rx));
         // Separate from the workload queue, which must not block: asking an engine for addresses is slow.
         let (routings, routed) = mpsc::unbounded_channel();
-        tokio::spawn(route_application_endpoints(Arc::clone(&context), lab_config.topology.test_database, routed));
+        tokio::spawn(route_application_endpoints(Arc::clone(&context), routed));
         let mut session = Self {
             lab: Lab::default(),
             context,
@@ -346,25 +346,23 @@ impl<R: Runtime> LabSession<R> {
             SocketAction::Env | SocketAction::Shell(..) if self.lab.shared.stage == LabStage::Starting => {
                 self.pending_env_requests.push(open_request);
             }
-            SocketAction::Env => {
-                match socket.write_passfile(&self.context.application_passfile_text(&self.lab.shared.topology)) {
-                    Ok(path) => {
-                        let journal = self
-                            .lab
-                            .shared
-                            .journal
-                            .entries_since(0)
-                            .map(|entry| print::journal_line(entry).trim_end().to_owned());
-                        let passfile = path.to_string_lossy().into_owned();
-                        self.update_endpoint_routing(Some(EnvRequest {
-                            open_request,
-                            passfile,
-                            journal: journal.collect(),
-                        }));
-                    }
-                    Err(why) => open_request.answer(Reply::failed(format!("can't write the password file: {why}"))),
+            SocketAction::Env => match socket.write_passfile(&self.context.application_passfile_text()) {
+                Ok(path) => {
+                    let journal = self
+                        .lab
+                        .shared
+                        .journal
+                        .entries_since(0)
+                        .map(|entry| print::journal_line(entry).trim_end().to_owned());
+                    let passfile = path.to_string_lossy().into_owned();
+                    self.update_endpoint_routing(Some(EnvRequest {
+                        open_request,
+                        passfile,
+                        journal: journal.collect(),
+                    }));
                 }
-            }
+                Err(why) => open_request.answer(Reply::failed(format!("can't write the password file: {why}"))),
+            },
             SocketAction::Shell(shell, opened) => {
                 if open_requested_shell(&self.lab, &self.context, shell, opened, open_request) {
                     self.handle_message(Msg::ShellOpened);
@@ -454,7 +452,6 @@ async fn forward_workload_requests<R: Runtime>(
 
 async fn route_application_endpoints<R: Runtime>(
     context: Arc<Context<R>>,
-    has_test_database: bool,
     mut routings: mpsc::UnboundedReceiver<Routing>,
 ) {
     while let Some((targets, request)) = routings.recv().await {
@@ -464,7 +461,7 @@ async fn route_application_endpoints<R: Runtime>(
         };
         open_request.answer(match context.ensure_endpoint_addresses(&targets).await {
             Ok(all) => {
-                let rows = if has_test_database {
+                let rows = if context.has_test_database() {
                     testdb::env_variables(&all, &context.id, &passfile)
                 } else {
                     run::libpq_env_variables(&all, (LESSON_ROLE, DATABASE, &passfile))

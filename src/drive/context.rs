@@ -62,6 +62,7 @@ pub(super) struct Cluster {
     pub(super) settings: Mutex<Vec<Setting>>,
     pub(super) addresses: AddressBook,
     pub(super) has_groups: AtomicBool,
+    pub(super) has_test_database: AtomicBool,
     /// Whether a bring-up is in progress: it checks late standbys itself, so the firewall check leaves them alone.
     pub(super) is_starting: AtomicBool,
     /// Slots of these names are the lab's own, on every node.
@@ -138,6 +139,11 @@ impl<R: Nodes> Context<R> {
     /// Whether standbys keep copies of the slots of other groups' subscriptions: from 17 on (facts, "Logical replication").
     pub(super) fn syncs_failover_slots(&self) -> bool {
         self.cluster.has_groups.load(Ordering::Relaxed) && self.version_at_least(17)
+    }
+
+    /// Whether applications get the test database. Known once the bring-up has started.
+    pub fn has_test_database(&self) -> bool {
+        self.cluster.has_test_database.load(Ordering::Relaxed)
     }
 
     /// Whether the lab's PostgreSQL has this major version or a later one.

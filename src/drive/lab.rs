@@ -99,6 +99,7 @@ fn store_settings_and_regions(lab: &Context<impl Nodes>, topology: &Topology) ->
     let mut settings = settings.map(|(name, value)| Setting::new(name, value)).collect::<Result<Vec<_>, _>>()?;
     let several = topology.groups().len() > 1;
     lab.cluster.has_groups.store(several, Ordering::Relaxed);
+    lab.cluster.has_test_database.store(topology.test_database, Ordering::Relaxed);
     if several && !settings.iter().any(|s| s.name() == TRACK_COMMIT_TIMESTAMP) {
         // Without it PostgreSQL 18 doesn't see that another origin wrote a row last.
         settings.extend(Setting::new(TRACK_COMMIT_TIMESTAMP, "on"));
@@ -122,11 +123,11 @@ async fn prepare_templates<R: Runtime>(lab: &Arc<Context<R>>, topology: &Topolog
             listener.send_to_model(Msg::Phase(None, text)).await;
         }
     });
-    let templates = (0..topology.groups().len()).map(|group| conf::template_spec(&lab.key, group));
-    let mut templates: Vec<TemplateSpec> = templates.collect();
-    if topology.test_database {
-        templates[0].sql += &application::test_database_script();
-    }
+    let templates: Vec<TemplateSpec> = if topology.test_database {
+        vec![conf::test_template_spec(&lab.key)]
+    } else {
+        (0..topology.groups().len()).map(|group| conf::template_spec(&lab.key, group)).collect()
+    };
     let done = lab.runtime.prepare_templates(&templates, &progress).await;
     showing.abort();
     Ok(done?)

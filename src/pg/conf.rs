@@ -84,6 +84,12 @@ pub fn template_spec(key: &TemplateKey, group: usize) -> TemplateSpec {
     }
 }
 
+/// The template of a lab with a test database.
+pub fn test_template_spec(key: &TemplateKey) -> TemplateSpec {
+    let usual = template_spec(key, 0);
+    TemplateSpec { hba: hba_file(true).text, sql: usual.sql + &sql::application::test_database_script(), ..usual }
+}
+
 /// A setting and its value, as in `--set work_mem=8MB`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
@@ -237,8 +243,10 @@ pub fn isolated_standby_files(node: &NodeName, lab_settings: &[Setting], node_se
 }
 
 /// `pg_hba.conf` as on every server of the lab.
-pub fn hba_file() -> NodeFile {
-    data_dir_file("pg_hba.conf", HBA)
+pub fn hba_file(has_test_database: bool) -> NodeFile {
+    // Tests log in as `postgres` through relays, which `peer` would refuse.
+    let lines = HBA.split_inclusive('\n').filter(|line| !(has_test_database && line.ends_with(" peer\n")));
+    data_dir_file("pg_hba.conf", lines.collect::<String>())
 }
 
 /// A server's own settings, kept in its private directory while its data directory may not have them. [`parse_own_settings`] reads it.
@@ -389,7 +397,7 @@ pub fn files_after_initdb(
     node_settings: &[Setting],
 ) -> Vec<NodeFile> {
     let mut files = primary_files(node, passwords, lab_settings, node_settings);
-    files.extend([data_dir_file("postgresql.conf", CONF), hba_file()]);
+    files.extend([data_dir_file("postgresql.conf", CONF), hba_file(false)]);
     files
 }
 

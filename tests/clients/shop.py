@@ -1,4 +1,4 @@
-"""A shop with two writers and a reader: shop.py libpq|sqlalchemy|pool URL [pre-ping]."""
+"""A shop with two writers and a reader: shop.py libpq|unprepared|sqlalchemy|pool URL [pre-ping]."""
 
 import os
 import sys
@@ -11,15 +11,20 @@ import psycopg
 client, url, *options = sys.argv[1:]
 
 
-def libpq(url):
+def libpq(url, **options):
     own = threading.local()
 
     def run(sql, values):
         if not hasattr(own, "connection") or own.connection.closed:
-            own.connection = psycopg.connect(url, autocommit=True)
+            own.connection = psycopg.connect(url, autocommit=True, **options)
         own.connection.execute(sql, values)
 
     return run
+
+
+def unprepared(url):
+    """PgBouncer before 1.21 doesn't carry prepared statements from one transaction to the next."""
+    return libpq(url, prepare_threshold=None)
 
 
 def sqlalchemy(url):
@@ -57,7 +62,7 @@ def work(run, sql):
         time.sleep(0.2)
 
 
-connect = {"libpq": libpq, "sqlalchemy": sqlalchemy, "pool": pool}[client]
+connect = {"libpq": libpq, "unprepared": unprepared, "sqlalchemy": sqlalchemy, "pool": pool}[client]
 writes = connect(os.path.expandvars(url))
 for _ in range(2):
     threading.Thread(target=work, args=(writes, "INSERT INTO orders VALUES (%s) ON CONFLICT DO NOTHING")).start()

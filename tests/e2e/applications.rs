@@ -114,7 +114,7 @@ fn survives_failover(backend: Backend) {
     lab.close();
 }
 
-/// `replab run` starts a cluster, runs the application and removes the cluster. Concurrent runs are isolated.
+/// `replab run --fresh` starts a cluster, runs the application and removes the cluster. Concurrent runs are isolated.
 #[test]
 fn run_provides_a_fresh_cluster() {
     let (Some(env), Some(programs)) = (TestEnv::on(Backend::Process), pgserver::programs_or_skip()) else { return };
@@ -122,6 +122,7 @@ fn run_provides_a_fresh_cluster() {
     // As a driver that knows nothing but the address: no other variable of libpq's is there.
     let script = r#"env -i PATH="$PATH" psql "$DATABASE_URL" -XAtqc 'CREATE TABLE mine (id int)' -c 'CREATE SCHEMA own' -c 'CREATE DATABASE other' -c 'SELECT 40 + 2'
 psql -XAtc "SELECT count(*) FROM pg_tables WHERE tablename = 'mine'"
+pg_dump | grep -c '^CREATE TABLE public.mine'
 exit 7"#;
     let start = || {
         let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
@@ -141,7 +142,7 @@ exit 7"#;
         let pid = child.id();
         let ended = child.wait_with_output().unwrap();
         let [out, err] = [&ended.stdout, &ended.stderr].map(|bytes| String::from_utf8_lossy(bytes).into_owned());
-        assert_eq!((ended.status.code(), out.as_str()), (Some(7), "42\n1\n"), "{err}");
+        assert_eq!((ended.status.code(), out.as_str()), (Some(7), "42\n1\n1\n"), "{err}");
         assert!(env.labs_of(pid).is_empty());
     }
     assert!(env.lab_dirs_are_empty());

@@ -217,6 +217,17 @@ fn homebrew_installs_only_after_a_yes() {
     assert!(env.path().join("cellar/postgresql@18/bin").exists());
 }
 
+#[test]
+fn fetched_psql_takes_precedence_over_debians_empty_wrapper() {
+    let Some(env) = bare_env() else { return };
+    let query = ["psql", "-XAtc", "SELECT 6 * 7"];
+    for program in [&query[..], &["sh", "-c", "psql -XAtc 'SELECT 6 * 7'"]] {
+        let words = [&["run", "--fresh", "--standbys", "0", "--"], program].concat();
+        let output = replab(&env, "works", &words).output().unwrap();
+        assert_eq!(output.stdout, b"42\n", "{}", output_text(&output));
+    }
+}
+
 /// The real clients, by an ordinary user who has nothing: an exam writes its report for CI, and both lessons play.
 fn an_ordinary_user_plays(path: &str, client: &str) {
     let Some(env) = bare_env() else { return };

@@ -25,3 +25,4 @@ mod share;
 mod shell;
 mod shipped;
 mod summaries;
+mod testdb;

@@ -63,6 +63,10 @@ fn readme_commands_run_verbatim() {
                 terminal.until_text("● live");
                 pty::leave(&env, &mut terminal);
             }
+            Some("testdb") => {
+                terminal.until_text("streaming");
+                assert_eq!(terminal.exit(), 0, "{}", terminal.text());
+            }
             _ => assert_eq!(terminal.exit(), 0, "{line}: {}", terminal.text()),
         }
         lines += 1;

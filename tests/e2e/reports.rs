@@ -3,6 +3,7 @@
 use crate::support::env::{Backend, TestEnv};
 use insta::assert_snapshot;
 use proptest::prelude::*;
+use replab::exam::{ExamReport, TrialReport};
 use replab::model::lab::fault_log::FaultSpan;
 use replab::model::lab::journal::{Actor, Tone};
 use replab::model::lessons::script::{QuizQuestion, Script, Step, StepKind, StepResult};
@@ -11,6 +12,7 @@ use replab::model::work::history::{ChartPoint, StandbyLag};
 use replab::model::work::verdict::{Verdict, Verification};
 use replab::model::{Lab, LogEntry, Stamp};
 use replab::report::chaos::{ActionReport, ChaosReport, RoundReport};
+use replab::report::exam::render_exam_report;
 use replab::report::{EXTENSIONS, Report, ReportFormat};
 use roxmltree::{Document, Node, ParsingOptions};
 
@@ -99,6 +101,35 @@ fn junit_reports_failures_with_reasons() {
     assert!(attribute(failure, "message").contains("state(s1) = frozen: is only running after 5003 ms"));
     assert!(printed.contains("s1 logged last: LOG"), "{printed}");
     assert!(!printed.contains("191.500s"), "that was logged later, at the end of the run: {printed}");
+}
+
+/// What junit-10.xsd of Jenkins' xUnit plugin allows: an element, its parent, its required attributes, and those optional ones that replab needs.
+const XUNIT_ELEMENTS: [(&str, &str, &str, &str); 9] = [
+    ("testsuites", "", "", "name time tests failures errors"),
+    ("testsuite", "testsuites", "name tests failures errors", "time skipped"),
+    ("properties", "testsuite", "", ""),
+    ("property", "properties", "name value", ""),
+    ("testcase", "testsuite", "name", "time classname"),
+    ("system-out", "testsuite", "", ""),
+    ("skipped", "testcase", "", "type message"),
+    ("error", "testcase", "", "type message"),
+    ("failure", "testcase", "", "type message"),
+];
+
+#[test]
+fn junit_follows_the_xunit_schema() {
+    let trials = vec![TrialReport::skipped("cut".parse().unwrap(), "no links".into())];
+    let exam = ExamReport { trials, error: Some("why".into()), output: Some("a.log".into()), ..ExamReport::default() };
+    let labs = [model("plain"), crate::support::models::failed()].map(|lab| text(ReportFormat::Junit, &lab));
+    for page in labs.into_iter().chain([render_exam_report(&exam, ReportFormat::Junit)]) {
+        for node in parsed(&page).descendants().filter(Node::is_element) {
+            let place = (node.tag_name().name(), node.parent().unwrap().tag_name().name());
+            let (.., required, optional) = XUNIT_ELEMENTS.iter().find(|row| (row.0, row.1) == place).expect(place.0);
+            let is_allowed = |name: &str| required.split(' ').chain(optional.split(' ')).any(|known| known == name);
+            assert!(required.split_whitespace().all(|name| node.has_attribute(name)), "{node:?}");
+            assert!(node.attributes().all(|attribute| is_allowed(attribute.name())), "{node:?}");
+        }
+    }
 }
 
 #[test]

@@ -17,6 +17,7 @@ mod install_script;
 mod lesson;
 mod masters;
 mod page;
+mod psql_script;
 mod readable;
 mod recorded;
 mod reducer;

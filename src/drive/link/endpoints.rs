@@ -9,7 +9,7 @@ use std::sync::MutexGuard;
 use crate::drive::link::{Link, NetworkConditions, client_link_ends, current_address};
 use crate::drive::{Context, Result};
 use crate::model::network::links::Traffic;
-use crate::model::nodes::topology::{RegionName, Topology};
+use crate::model::nodes::topology::RegionName;
 use crate::model::{NodeName, lock_ignoring_poison};
 use crate::pg::conf;
 use crate::relay::{DialTarget, ListenAddress};
@@ -79,8 +79,8 @@ fn free_loopback_address(endpoints: &Endpoints) -> Option<SocketAddr> {
 
 impl<R: Nodes> Context<R> {
     /// The text of a password file for external applications.
-    pub fn application_passfile_text(&self, topology: &Topology) -> String {
-        conf::application_passfile(&self.passwords.lesson, topology.test_database)
+    pub fn application_passfile_text(&self) -> String {
+        conf::application_passfile(&self.passwords.lesson, self.has_test_database())
     }
 
     fn endpoints(&self) -> MutexGuard<'_, Endpoints> {

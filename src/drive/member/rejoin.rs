@@ -366,7 +366,7 @@ impl<'a, R: Runtime> RejoinRun<'a, R> {
     /// The files of a normal standby.
     fn standby_config_files(&self) -> Result<Vec<NodeFile>> {
         let mut files = standby::build_config_files(&self.op.lab, self.node, &self.from, &self.own)?;
-        files.push(conf::hba_file());
+        files.push(conf::hba_file(self.op.lab.has_test_database()));
         Ok(files)
     }
 

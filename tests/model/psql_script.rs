@@ -1,0 +1,61 @@
+//! What replab finds in a psql script before psql runs it.
+
+use replab::pg::script::{Directive, Roles, scan};
+
+#[test]
+fn roles_that_a_script_names_but_does_not_create_are_found() {
+    for (script, expected) in [
+        ("ALTER TABLE public.t OWNER TO Shop;", "shop"),
+        ("alter schema s\n  owner to \"Web \"\"App\"\"\"", "Web \"App\""),
+        ("GRANT SELECT(a),UPDATE ON t TO a, b WITH GRANT OPTION; REVOKE ALL ON t FROM c, PUBLIC;", "a b c"),
+        ("ALTER DEFAULT PRIVILEGES FOR ROLE a IN SCHEMA s GRANT ALL ON TABLES TO b;", "a b"),
+        ("CREATE POLICY p ON t FOR SELECT TO a USING (id IN (SELECT id FROM other));", "a"),
+        ("CREATE SCHEMA s AUTHORIZATION a; SET ROLE b; SET SESSION AUTHORIZATION DEFAULT;", "a b"),
+        ("ALTER SCHEMA public OWNER TO pg_database_owner; GRANT ALL ON t TO CURRENT_USER;", ""),
+        ("GRANT ALL ON t TO a, b; CREATE USER a PASSWORD 'x';", "b"),
+        (
+            "DO $$ BEGIN CREATE ROLE a LOGIN; EXCEPTION WHEN duplicate_object THEN NULL; END $$; GRANT ALL ON t TO a;",
+            "",
+        ),
+        ("ALTER TABLE t RENAME TO u; SET search_path TO s; SELECT a FROM t;", ""),
+        (
+            "-- OWNER TO a\n/* /* */ OWNER TO b; */ SELECT 'OWNER TO c;', $x$ $$ OWNER TO d; $x$, E'\\' OWNER TO e;';",
+            "",
+        ),
+        ("COPY t (a) FROM stdin;\nit's OWNER TO a;\n\\.\nALTER TABLE t OWNER TO b;", "b"),
+        ("\\copy t from stdin\nit's\n\\.\nSELECT 'C:\\', $1; ALTER TABLE t OWNER TO b;", "b"),
+    ] {
+        let mut roles = Roles::default();
+        scan(script.as_bytes(), &mut roles);
+        assert_eq!(roles.missing().cloned().collect::<Vec<_>>().join(" "), expected, "{script}");
+    }
+}
+
+#[test]
+fn directives_are_found_only_outside_of_text_and_data() {
+    let script = "\\i 'a b.sql'\n-- \\i no\nSELECT '\n\\i no\n';\nCOPY t FROM stdin;\n\\i no\n\\.\n\\ir c.sql\n\
+                  SET transaction_timeout = 0;\nSET transaction_timeout = 5;\n\\restrict k\n\\i no\n\\unrestrict k\n";
+    let found = scan(script.as_bytes(), &mut Roles::default());
+    let found: Vec<_> = found.into_iter().map(|(range, directive)| (&script[range], directive)).collect();
+    let include = |path: &str, is_relative| Directive::Include { path: path.to_owned(), is_relative };
+    let expected = [
+        ("\\i 'a b.sql'", include("a b.sql", false)),
+        ("\\ir c.sql", include("c.sql", true)),
+        ("SET transaction_timeout = 0;", Directive::NoTransactionTimeout),
+        ("\\restrict k", Directive::Restrict),
+        ("\\unrestrict k", Directive::Restrict),
+    ];
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn any_sequence_of_tokens_is_scanned_to_its_end() {
+    let parts =
+        "\\ \\i \\. \n \n ; ; ' \" $ $$ /* */ -- E , grant to owner do copy from stdin create role é".split(' ');
+    let (parts, mut rng): (Vec<_>, _) = (parts.chain([" "; 8]).collect(), fastrand::Rng::with_seed(1));
+    for _ in 0..5_000 {
+        let script: String = (0..rng.usize(..14)).map(|_| parts[rng.usize(..parts.len())]).collect();
+        let found = scan(script.as_bytes(), &mut Roles::default());
+        assert!(found.iter().all(|(range, _)| range.end <= script.len()), "{script:?}");
+    }
+}
