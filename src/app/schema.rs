@@ -124,9 +124,9 @@ impl Schema {
         let output = target.run(&["pg_restore", "--format", format, "--file", "-"], bytes).await?;
         if !output.succeeded {
             let (file, why, version) = (self.path.display(), output.stderr.trim(), target.version);
-            return Err(invalid(format!(
-                "{file}: {why}\nThe server has PostgreSQL {version}. Choose a newer one with --postgres, or dump with --format plain"
-            )));
+            let hint = format!("\nThe server has PostgreSQL {version}: choose a newer one with --postgres");
+            let hint = if why.contains("unsupported version") { hint.as_str() } else { "" };
+            return Err(invalid(format!("{file}: {why}{hint}")));
         }
         // Lines count in the output of this command.
         let name = format!("`pg_restore --file - {}`", self.path.display());

@@ -112,7 +112,8 @@ impl Script {
                     self.append(b"\n");
                     self.append_file(&included, &text, depth + 1)?;
                     // psql runs a file's last statement even without a semicolon.
-                    self.append(b";");
+                    self.continue_with(&included, count_lines(&text));
+                    self.append(b";\n");
                     self.continue_with(path, line);
                 }
             }

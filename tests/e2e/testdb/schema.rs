@@ -57,7 +57,7 @@ fn dump_saved_by_powershell_is_loaded_and_errors_have_file_and_line() {
     let Some(env) = TestEnv::on(Backend::Process) else { return };
     write(&env, "db/dump.sql", utf16(&format!("\u{feff}{}", DUMP.replace('\n', "\r\n")), u16::to_le_bytes));
     assert_loads(&env, "db/dump.sql");
-    write(&env, "db/all.sql", "-- Everything\n\\ir dump.sql\n\nCREATE TABLE t (a integr);\n");
+    write(&env, "db/all.sql", "-- Everything\n\\ir dump.sql\n\nCREATE TABLE shop.t (a integr);\n");
     assert_refused(&env, "db/all.sql", "db/all.sql:4: ERROR:  type \"integr\" does not exist");
 }
 
