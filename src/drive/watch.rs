@@ -22,7 +22,8 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after the query failed on a server: each failure is a line in its log.
 const ERROR_PAUSE: Duration = Duration::from_secs(2);
-/// How long logging in may take, and how much longer than `statement_timeout` the answer.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How much longer than `statement_timeout` an answer may take.
 const GRACE: Duration = Duration::from_secs(2);
 
 /// A server's rows, or the query's error there; None if the server didn't answer.
@@ -51,23 +52,21 @@ impl Reader {
             session
         } else {
             let address = lab.control_connection(&self.node).map_err(|_| None)?.address();
-            let opened = timeout(GRACE, WatchSession::open(address, &lab.passwords.lesson)).await;
+            let opened = timeout(LOGIN_TIMEOUT, WatchSession::open(address, &lab.passwords.lesson)).await;
             opened.ok().and_then(Result::ok).ok_or(None)?
         };
+        let began = Instant::now();
         let answer = timeout(WATCH_TIMEOUT + GRACE, session.read(query)).await.ok().and_then(Result::ok).ok_or(None)?;
         self.session = Some(session);
+        // A slow query keeps the server busy half of the time at most.
+        self.due = Instant::now() + if answer.is_ok() { began.elapsed() } else { ERROR_PAUSE };
+        self.read_at = answer.is_ok().then_some(began).or(self.read_at);
         answer.map_err(|error| Some(format!("{} (SQLSTATE {})", error.message, error.code)))
     }
 
     /// Reads the node once. Returns its answer if that differs from the one before.
     async fn read(&mut self, lab: &Context<impl Nodes>, query: &str) -> Option<(NodeName, WatchAnswer)> {
-        let began = Instant::now();
         let outcome = self.query(lab, query).await;
-        // A slow query keeps the server busy half of the time at most.
-        self.due = Instant::now() + if matches!(outcome, Err(Some(_))) { ERROR_PAUSE } else { began.elapsed() };
-        if outcome.is_ok() {
-            self.read_at = Some(began);
-        }
         if self.reported.as_ref() == Some(&outcome) {
             return None;
         }

@@ -34,7 +34,9 @@ impl WatchSession {
     /// Logs in to the lab's database with the password of the lessons' role.
     pub async fn open(address: SocketAddr, password: &Secret) -> Result<Self, WireError> {
         let timeout = WATCH_TIMEOUT.as_millis().to_string();
-        let settings = &[("statement_timeout", timeout.as_str()), ("datestyle", "iso")];
+        // Names mean the same tables as in the user's own SQL.
+        let settings =
+            &[("statement_timeout", timeout.as_str()), ("datestyle", "iso"), ("search_path", "public, replab")];
         let (user, database) = (sql::LESSON_ROLE, sql::DATABASE);
         let login = Login { address, user, password, database, application: "replab watch", settings };
         Wire::connect(&login).await.map(Self)

@@ -66,6 +66,7 @@ pub(super) fn draw_table(buf: &mut Buffer, area: Rect, model: Model, theme: &The
         EXTRA_WIDE.. => [9, 13, 8, 13, 7, 7, 15],
         WIDE.. => [9, 11, 7, 8, 7, 7, 15],
         NARROW.. => [9, 11, 7, 7, 6, 0, 0],
+        39.. => [9, 12, 7, 8, 0, 0, 0],
         _ => [6, 12, 7, 8, 0, 0, 0],
     };
     let late = if area.width >= EXTRA_WIDE { "not arrived" } else { "missing" };

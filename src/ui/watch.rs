@@ -197,11 +197,9 @@ impl<'a> Table<'a> {
         let key = Span::styled(row_text(row.key), if row.differs() { theme.warn.bold() } else { Style::new() });
         let current = cells().zip(self.servers()).map(|(cell, server)| cell_text(cell, server, theme));
         let mut rest = self.draw_line(buf, area, key, current, theme);
+        let indent = if self.width > NARROWEST + 2 { "  " } else { "" };
         for back in 0..self.row_height(row, depth) - 1 {
-            let was = |cell: &Cell| {
-                let text = format!("was {}", row_text(cell.earlier.get(back)?));
-                Some(Span::styled(self.fit([format!("  {text}"), text]), theme.dim))
-            };
+            let was = |cell: &Cell| Some(span!(theme.dim; "{indent}was {}", row_text(cell.earlier.get(back)?)));
             rest = self.draw_line(buf, rest, "", cells().map(|cell| was(cell).unwrap_or_default()), theme);
         }
         rest

@@ -144,6 +144,7 @@ fn swapped_values_are_shown_with_their_history() {
 #[test]
 fn unreadable_servers_are_unknown_or_have_an_age() {
     let mut lab = cluster(&["1 tea", "1 tea", "1 tea", "!relation \"orders\" does not exist (SQLSTATE 42P01)"]);
+    lab.wait_ms(1_000);
     change(&mut lab, &["1 tea; 2 milk", "?", "1 tea; 2 milk"]);
     lab.state("s1", NodeState::Exited(None));
     lab.wait_ms(3_000);

@@ -49,7 +49,7 @@ async fn watched_rows_match_psql<R: Runtime>(mut harness: Harness<R>) {
 
     // A refused query changes nothing, and the earlier one is still watched.
     harness
-        .psql("p", "CREATE FUNCTION wipe() RETURNS int LANGUAGE sql AS 'DELETE FROM replab.orders RETURNING id'")
+        .psql("p", "CREATE FUNCTION public.wipe() RETURNS int LANGUAGE sql AS 'DELETE FROM replab.orders RETURNING id'")
         .await;
     for (query, why) in [
         ("WITH gone AS (DELETE FROM replab.orders RETURNING id) TABLE gone", "25006"),
@@ -99,7 +99,7 @@ async fn watch_survives_timeouts_and_faults<R: Runtime>(mut harness: Harness<R>)
 
     // A table that one standby doesn't have yet.
     harness.command("replay pause s1").await;
-    harness.psql("p", "CREATE TABLE notes AS SELECT 1 AS id, 'a' AS note").await;
+    harness.psql("p", "CREATE TABLE public.notes AS SELECT 1 AS id, 'a' AS note").await;
     harness.command("watch TABLE notes").await;
     assert!(server(harness.model(), "s1").unwrap().error.as_ref().is_some_and(|error| error.contains("42P01")));
     harness.command("replay resume s1").await;

@@ -15,6 +15,8 @@ use crate::ui::{metrics, prose};
 
 /// The narrowest and the widest cell, with the blank before it.
 const CELLS: (u16, u16) = (2, 13);
+/// How much wider a standby's line is than its primary's.
+const STANDBY_INDENT: u16 = 5;
 
 /// Where the matrix is drawn.
 pub(super) struct Matrix {
@@ -31,7 +33,9 @@ pub(super) struct Matrix {
 /// The matrix and the areas of the groups' nodes. None for fewer than four groups, without subscriptions, or where it doesn't fit.
 pub(super) fn layout(area: Rect, lab: &Lab, view: &View) -> Option<(Vec<GroupArea>, Matrix)> {
     let groups = lab.group_count() as u16;
-    let cell = (area.width.checked_sub(NAMED)? / groups).min(CELLS.1);
+    let standbys = |model: Model| model.nodes.len().saturating_sub(1) as u16;
+    let names = NAMED + if lab.iter().any(|model| standbys(model) > 0) { STANDBY_INDENT } else { 0 };
+    let cell = (area.width.checked_sub(names)? / groups).min(CELLS.1);
     let spare = area.height.checked_sub(groups + 1)?;
     if groups < 4 || cell < CELLS.0 || lab.shared.subscription_status.is_empty() {
         return None;
@@ -43,7 +47,6 @@ pub(super) fn layout(area: Rect, lab: &Lab, view: &View) -> Option<(Vec<GroupAre
         return Some((parts, Matrix { heading, lines: (y + 1..=y + groups).collect(), cell, is_below_boxes: true }));
     }
     // Where not all standbys have a line, those of the group shown get what is left.
-    let standbys = |model: Model| model.nodes.len().saturating_sub(1) as u16;
     let all_fit = lab.iter().map(standbys).sum::<u16>() <= spare;
     let (mut parts, mut lines, mut y) = (Vec::new(), Vec::new(), area.y + 1);
     for model in lab.iter() {

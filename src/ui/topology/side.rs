@@ -139,11 +139,12 @@ pub(super) fn draw_box(
     let available = usize::from(inner.width);
     let (head, says_state) = title_and_whether_state_shown(&card, available);
     draw_text_at(buf, rect, inner.x, rect.y, &head, card.badge.style);
-    // A fault's word may leave the title no space for `sync_state`: then that follows the position.
-    card.sync.take_if(|sync| head.split(' ').skip(2).any(|word| word == *sync));
+    // A fault's word may leave the title no space for `sync_state`.
+    let sync = card.sync.filter(|sync| !head.split(' ').skip(2).any(|word| word == *sync));
+    let remark = border_remark(tree, branch_index, available.saturating_sub(2), theme);
     let shares_border = boxes.iter().filter(is_aligned).any(|other| other.y + 1 == rect.bottom());
     let mut lines = Vec::new();
-    match border_remark(tree, branch_index, available.saturating_sub(2), theme) {
+    match remark.or(sync.map(|sync| (sync.to_owned(), theme.strong))) {
         Some((text, style)) if shares_border => {
             // In a box of one line, a short remark leaves space for the position.
             let position = span!(card.value; "{} ", card.lsn);
@@ -182,10 +183,9 @@ fn title_and_whether_state_shown(card: &NodeCard, max_width: usize) -> (String, 
 fn card_lines(card: &NodeCard, max_width: usize, height: usize, theme: &Theme) -> Vec<Line<'static>> {
     let full = format!("{} {}{}", card.lsn, card.timeline, card.began_by);
     let short = format!("{} {}", card.lsn, card.timeline);
-    let with_sync = card.sync.into_iter().flat_map(|sync| [format!("{short} {sync}"), format!("{} {sync}", card.lsn)]);
-    let position = prose::first_fitting(with_sync.chain([full, short.clone()]), max_width);
-    let position = position.unwrap_or_else(|| prose::clip(&card.lsn, max_width));
-    let timeline = (!position.starts_with(&short)).then(|| card.timeline.clone());
+    let together = prose::first_fitting([full, short], max_width);
+    let timeline = together.is_none().then(|| card.timeline.clone());
+    let position = together.unwrap_or_else(|| prose::clip(&card.lsn, max_width));
     let Some(left) = height.checked_sub(1) else { return Vec::new() };
     let note =
         note(&card.note, max_width, left).into_iter().map(|text| Line::styled(text, card.warning.unwrap_or_default()));
