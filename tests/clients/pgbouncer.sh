@@ -18,5 +18,11 @@ if [ "$(id -u)" = 0 ]; then
     chown -R nobody "$dir"
 fi
 LD_LIBRARY_PATH=$(printf '%s:' "$PWD"/usr/lib/*-linux-*) usr/sbin/pgbouncer "${user[@]}" "$dir/ini" &
+pooler=$!
+trap 'kill $pooler' EXIT
+until (: </dev/tcp/$host/"$PGPORT") 2>/dev/null; do
+    kill -0 $pooler
+    sleep 0.05
+done
 export PGHOST=$host DATABASE_URL=postgresql://$PGUSER:$password@$host:$PGPORT/$PGDATABASE
 "$@"
