@@ -195,8 +195,8 @@ pub const TABLE: &[KeyBinding] = &[
         .new_binding(&[C('Z')], "large type", Navigate(|_, v| v.large = !v.large))
         .help("for a projector: one sentence in large letters, and the focused panel"),
     Navigation
-        .new_binding(&[C('b')], "lag graph", Navigate(|_, v| v.focus_or_switch_lag_graph()))
-        .help("the graph of lag; again: in bytes, or as time"),
+        .new_binding(&[C('b')], "lag graph", Navigate(super::graphs::show_lag_or_switch_unit))
+        .help("show the graph of lag; if it is shown, switch between bytes and time"),
     Navigation
         .new_binding(&[Key::Enter], "details", Navigate(open_details_or_toggle_zoom))
         .help("the exact steps behind a journal entry; elsewhere zooms"),

@@ -11,11 +11,11 @@ use crate::model::incident::lanes::{LaneState, SpanDetail};
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lessons::script::Script;
 use crate::model::work::history::ChartPoint;
-use crate::model::{Model, NodeName, Stamp};
+use crate::model::{Lab, Model, NodeName, Stamp};
 use crate::ui::plot::{self, GUTTER, Plot, Scale, Series, TICK_COLUMNS};
 use crate::ui::theme::Theme;
-use crate::ui::view::View;
-use crate::ui::{metrics, prose, widgets, writes};
+use crate::ui::view::{Panel, View};
+use crate::ui::{layout, metrics, prose, widgets, writes};
 
 /// The lines of a graph's panel with its frame: a legend, six rows of the plot, and the time axis.
 pub(super) const NEEDED_HEIGHT: u16 = 10;
@@ -46,6 +46,14 @@ type DrawGraph = fn(&mut Buffer, Rect, &GraphData, &View);
 
 pub(super) fn lag_title(view: &View) -> &'static str {
     if view.lag_as_time { "Lag · as time" } else { "Lag · in bytes" }
+}
+
+pub(super) fn show_lag_or_switch_unit(lab: &Lab, view: &mut View) {
+    if layout::layout_at_last_size(lab.group_at(view.group), view).pane(Panel::Lag).is_some() {
+        view.lag_as_time = !view.lag_as_time;
+    } else {
+        view.focus_on(Panel::Lag);
+    }
 }
 
 pub(super) fn draw_lag(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {

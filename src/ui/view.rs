@@ -366,12 +366,6 @@ impl View {
         self.latest_incidents = latest.groups.iter().map(|group| group.incidents.clone()).collect();
     }
 
-    /// Focuses the graph of lag; if it has the focus, switches between bytes and time.
-    pub(super) fn focus_or_switch_lag_graph(&mut self) {
-        self.lag_as_time ^= self.focus == Panel::Lag;
-        self.focus_on(Panel::Lag);
-    }
-
     pub fn focus_on(&mut self, panel: Panel) {
         self.focus = panel;
         self.recent.retain(|p| *p != panel);
