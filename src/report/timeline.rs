@@ -13,7 +13,7 @@ const MAX_INCIDENTS: usize = 8;
 const LANE: f64 = 32.0;
 const BAR: f64 = 20.0;
 const BRACKET: f64 = 22.0;
-const CHARACTER: usize = 7;
+const CHARACTER: usize = 8;
 
 const MAX_BRACKET_ROWS: usize = 6;
 
@@ -60,7 +60,7 @@ fn css_class(state: LaneState) -> &'static str {
         S::Lost | S::OneSided => "lane solid bad",
         S::SlowLink | S::CutOff | S::ReplayPaused | S::NoAnswer | S::Frozen | S::Blocked => "lane warn",
         S::Diverged | S::Down | S::Failing => "lane bad",
-        S::Absent | S::Disconnected | S::Starting | S::Paused => "lane",
+        S::Absent | S::Disconnected | S::Starting | S::Rejoining | S::Paused => "lane",
     }
 }
 
@@ -92,7 +92,7 @@ fn draw_forks(page: &mut Markup, rows: &[LaneRow]) {
     for (n, row) in rows.iter().enumerate() {
         for bar in row.bars.iter().filter(|bar| !bar.is_clipped && matches!(bar.span.detail, SpanDetail::Fork { .. })) {
             let Some(parent) = rows.iter().position(|row| bar.is_peer(row.owner)) else { continue };
-            let [from, to] = [parent, n].map(|lane| lane as f64 * LANE + BAR / 2.0);
+            let (from, to) = (parent.min(n) as f64 * LANE + BAR, parent.max(n) as f64 * LANE);
             let path = format!("M{} {from}V{to}", LEFT + bar.columns.start as f64 + 1.0);
             page.open("g", &[("class", &"lane primary")]).empty_element("path", &[("d", &path)]).close();
         }

@@ -23,7 +23,15 @@ pub(super) fn spinner_frame(now: Stamp) -> &'static str {
 /// Writes text from (x, y) on, never outside `area`.
 pub(super) fn draw_text_at(buf: &mut Buffer, area: Rect, x: u16, y: u16, text: &str, style: Style) {
     let area = area.intersection(buf.area);
-    if x >= area.left() && x < area.right() && y >= area.top() && y < area.bottom() {
+    if x < area.left() || x >= area.right() || y < area.top() || y >= area.bottom() {
+        return;
+    }
+    // Most texts need no search for graphemes and their widths, which is a large part of a frame's time.
+    if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        for (at, x) in (0..text.len()).zip(x..area.right()) {
+            buf[(x, y)].set_symbol(&text[at..=at]).set_style(style);
+        }
+    } else {
         buf.set_stringn(x, y, text, usize::from(area.right() - x), style);
     }
 }

@@ -150,6 +150,9 @@ impl IncidentLog {
             }
             pieces.extend((from < start).then(|| (LaneSpan { from, ..span.clone() }, start)));
             let state = if loss.is_one_sided { LaneState::OneSided } else { LaneState::Lost };
+            // The last answers of an old primary may arrive after the clients have moved.
+            let continued = pieces.pop_if(|(last, to)| last.state == state && *to == start && start > loss.period.from);
+            let start = continued.map_or(start, |(last, _)| last.from);
             let is_whole = start == loss.period.from && end >= loss.period.to;
             let detail = if is_whole { SpanDetail::Writes(loss.period.writes) } else { SpanDetail::None };
             pieces.push((LaneSpan { from: start, state, peer: Some(loss.server.clone()), detail }, end));
@@ -267,6 +270,7 @@ impl Bar {
             (LaneState::Diverged, _) => with_peer("diverged", "from"),
             (LaneState::ReplayPaused, _) => or("replay paused".to_owned(), &["paused"]),
             (LaneState::Starting, _) => vec!["starting".to_owned()],
+            (LaneState::Rejoining, _) => or("rejoining".to_owned(), &["rejoin"]),
             (LaneState::NoAnswer, _) => vec!["no answer".to_owned()],
             (LaneState::Frozen, _) => vec!["frozen".to_owned()],
             (LaneState::Down, _) => vec!["down".to_owned()],

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::commands::{Command, CommandFacts};
 use crate::model::failover::lineage::RejoinedBy;
 use crate::model::nodes::sample::NodeState;
 use crate::model::{Lsn, Model, Node, NodeName, Stamp};
@@ -42,6 +43,8 @@ pub enum LaneState {
     Diverged,
     ReplayPaused,
     Starting,
+    /// `rejoin` is working on it, and may start and stop it several times.
+    Rejoining,
     NoAnswer,
     Frozen,
     Down,
@@ -127,6 +130,7 @@ impl Lane {
             LaneState::Absent
                 | LaneState::Primary
                 | LaneState::Starting
+                | LaneState::Rejoining
                 | LaneState::NoAnswer
                 | LaneState::Frozen
                 | LaneState::Down
@@ -159,6 +163,10 @@ impl Lane {
 /// A node's state now; `before` is its state so far.
 fn node_state(model: Model, node: &Node, before: LaneState) -> LaneState {
     let is_sampled = node.sample.is_some() && node.seen >= Some(node.state_since);
+    let rejoins = |facts: CommandFacts| facts.is_rejoin() && facts.may_terminate_node(&node.name);
+    if model.active_commands().map(Command::facts).any(rejoins) {
+        return LaneState::Rejoining;
+    }
     match node.state {
         NodeState::Frozen => LaneState::Frozen,
         NodeState::Exited(_) => LaneState::Down,
