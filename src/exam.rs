@@ -1,29 +1,78 @@
 //! An exam of a program: the order of its trials, the events seen on the wire, and the results. `app::cmd::exam` runs it.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher as _};
 
 use serde::{Deserialize, Serialize};
 
 use crate::chaos::rng::SeededRng;
-use crate::model::work::exam::{Grade, TRIALS, Trial};
+use crate::model::work::exam::{DEFAULT_TRIAL_COUNT, Grade, TRIALS, Trial};
 
+pub mod changes;
+pub mod commits;
 pub mod evidence;
+mod regular_writes;
 
 /// The trials of a seed in their order, each with the pause before it in milliseconds. A non-empty `only` selects a subset.
+///
+/// Optional trials come last, so that they don't change a seed's order.
 pub fn plan_trials_with_pauses(seed: u64, only: &[Trial]) -> Vec<(Trial, u64)> {
     let mut rng = SeededRng::new(seed, 0);
-    let mut all = TRIALS.map(|(trial, ..)| (trial, rng.between(500, 1_500)));
+    let (default, optional) = TRIALS.split_at(DEFAULT_TRIAL_COUNT);
+    let mut all: Vec<(Trial, u64)> = default.iter().map(|(trial, ..)| (*trial, rng.between(500, 1_500))).collect();
     all.sort_by_cached_key(|_| rng.below(u64::MAX));
-    all.into_iter().filter(|(trial, _)| only.is_empty() || only.contains(trial)).collect()
+    if !only.is_empty() {
+        all.extend(optional.iter().map(|(trial, ..)| (*trial, rng.between(500, 1_500))));
+        all.retain(|(trial, _)| only.contains(trial));
+    }
+    all
 }
 
-/// The writes of one transaction.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TransactionWrites {
-    /// A hash of their statements and parameters.
-    pub fingerprint: u64,
-    /// Whether one of them added a row, and would add another if it ran again.
-    pub inserts: bool,
+/// A hash for comparisons within this process.
+pub(crate) fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// A transaction that writes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Transaction {
+    pub database: String,
+    /// Its statements that wrote, in order.
+    pub statements: Vec<WriteStatement>,
+    /// The greatest effect of a statement.
+    pub effect: WriteEffect,
+}
+
+impl Transaction {
+    fn tables(&self) -> impl Iterator<Item = &str> {
+        self.statements.iter().flat_map(|statement| &statement.tables).map(String::as_str)
+    }
+}
+
+/// A client's statement that inserted, updated or deleted, even if it matched no row.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WriteStatement {
+    /// Identifies this execution in the audit table.
+    pub id: String,
+    /// A hash of its text and its values.
+    pub hash: u64,
+    /// A hash of its text without the values.
+    pub shape: u64,
+    /// The tables that it wrote, also through functions and triggers.
+    pub tables: Vec<String>,
+}
+
+/// What a write did, in the order of how much a repetition is likely to harm. A trial interrupts the program's greatest.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum WriteEffect {
+    /// It changed no row, or only timestamps.
+    #[default]
+    None,
+    /// It updated or deleted rows.
+    Modify,
+    Insert,
 }
 
 /// An event on one of the program's connections.
@@ -37,18 +86,22 @@ pub enum WireEvent {
     Answered,
     /// A query of a table succeeded. The number is a hash of its text without the values.
     Read(u64),
-    /// A table or another object was created, altered or dropped.
+    /// A table or another object was created or altered.
     Altered,
-    /// A write succeeded, and its transaction is still open.
+    /// The connection now listens on this channel.
+    Listen(String),
+    /// It no longer listens on this channel; None: on any.
+    Unlisten(Option<String>),
+    /// The first write of a transaction succeeded, and the transaction is still open.
     InTransaction,
-    /// The commit of these writes was acknowledged to the program.
-    Committed(TransactionWrites),
-    /// The server committed these writes, and the exam withholds the response.
-    Withheld(TransactionWrites),
-    /// The connection ended after the commit of these writes was sent, and before its answer.
-    Unknown(TransactionWrites),
-    /// An error with this SQLSTATE.
-    Error(String),
+    /// The commit of this transaction was acknowledged to the program.
+    Committed(Transaction),
+    /// The server committed this transaction, and the exam withholds the response.
+    Withheld(Transaction),
+    /// The connection ended during this transaction or its commit.
+    Unanswered(Transaction),
+    /// An error with its SQLSTATE, and a hash of the statement's text without the values.
+    Error(String, u64),
     /// The program wanted encryption, and gave up without it.
     NeedsEncryption,
     Closed,
@@ -86,14 +139,15 @@ pub struct TrialReport {
     pub grade: Grade,
     /// The explanation of the grade.
     pub why: String,
-    /// What usually helps; empty unless it failed.
+    /// What usually helps; empty unless it failed or is inconclusive.
     pub advice: String,
     #[serde(flatten)]
     pub metrics: TrialMetrics,
 }
 
-/// The metrics measured on the wire during a trial.
+/// What was measured during a trial.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct TrialMetrics {
     /// Milliseconds from the fault until the cluster accepted writes again, at the address of the primary too.
     pub outage_ms: u64,
@@ -105,10 +159,20 @@ pub struct TrialMetrics {
     pub stale_connections: usize,
     /// Connections that have waited for the failed server from the outage until the end.
     pub hanging_connections: usize,
-    /// Commits that got no answer.
+    /// Transactions that were committed, and got no answer.
     pub unknown_commits: usize,
     /// Those of them that the program committed again; None if its writes are indistinguishable.
     pub sent_again: Option<usize>,
+    /// Those of them whose repetition changed the data again.
+    pub duplicated_commits: usize,
+    /// Interrupted transactions of which the program committed only the rest.
+    pub partial_transactions: usize,
+    /// The tables that it wrote regularly before the fault, and not after it.
+    pub stalled_tables: Vec<String>,
+    /// The channels that it listened on before the fault, and not after it.
+    pub lost_channels: Vec<String>,
+    /// The first rows that `--check` returned.
+    pub check_rows: Vec<String>,
 }
 
 impl ExamReport {
@@ -137,5 +201,35 @@ impl TrialReport {
     /// A trial that was not run.
     pub fn skipped(trial: Trial, why: String) -> Self {
         Self { trial, grade: Grade::Skipped, why, advice: String::new(), metrics: TrialMetrics::default() }
+    }
+
+    /// Fails the trial. The explanation replaces that of a better grade.
+    pub fn mark_failed(&mut self, why: &str, advice: &str) {
+        if std::mem::replace(&mut self.grade, Grade::Failed) != Grade::Failed {
+            (self.why, self.advice) = Default::default();
+        }
+        self.append(why, advice);
+    }
+
+    /// Says what couldn't be seen, unless the trial has failed anyway.
+    pub fn mark_inconclusive(&mut self, why: &str, advice: &str) {
+        if self.grade != Grade::Failed {
+            self.grade = Grade::Inconclusive;
+            self.append(why, advice);
+        }
+    }
+
+    /// Adds a sentence to the explanation of a pass.
+    pub fn add_to_pass(&mut self, sentence: &str) {
+        if self.grade == Grade::Passed {
+            self.append(sentence, "");
+        }
+    }
+
+    fn append(&mut self, why: &str, advice: &str) {
+        // After a list, such as the program's output, a sentence starts a new line.
+        let separator = if self.why.contains('\n') { '\n' } else { ' ' };
+        self.why = format!("{}{separator}{why}", self.why).trim().to_owned();
+        self.advice = format!("{} {advice}", self.advice).trim().to_owned();
     }
 }

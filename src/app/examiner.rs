@@ -8,8 +8,8 @@ use tokio::time::{Instant, sleep};
 use crate::app::cmd::run::environment;
 use crate::app::schema::Schema;
 use crate::cli::{ExamArgs, ExamLimits, exit};
-use crate::exam::TrialReport;
 use crate::exam::evidence::Evidence;
+use crate::exam::{TrialReport, WriteEffect};
 use crate::model::basics::text::{count_with_noun, format_micros};
 use crate::model::commands::Command;
 use crate::model::work::exam::{Grade, Trial};
@@ -22,6 +22,7 @@ use trials::TrialRoles;
 
 mod addresses;
 mod cluster;
+mod data;
 mod output;
 mod pooler;
 mod program;
@@ -29,11 +30,13 @@ pub mod shop;
 mod trials;
 
 pub use cluster::LabHandle;
+pub use data::read_check;
 pub use output::create_output_file;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// A program that has changed its schema within this time is still in its migrations.
+/// A program that has started or changed its schema within this time is still in its migrations.
 const MIGRATION_MS: u64 = 2_000;
+const WRITE_MORE: &str = "Let the program write more often, or raise --start.";
 
 /// Why an exam can't continue, with the exit code.
 #[derive(Debug)]
@@ -50,6 +53,8 @@ pub struct ExamOptions {
     pub args: ExamArgs,
     /// The trials, each with the pause before it in milliseconds.
     pub plan: Vec<(Trial, u64)>,
+    /// The queries of `--check`.
+    pub check: Option<String>,
     /// Creates the program's tables.
     pub schema: Option<Schema>,
     /// The file that gets the program's output.
@@ -78,11 +83,13 @@ pub async fn run_all_trials(
             if number > 0 {
                 cluster.execute(Command::RESET).await?;
             }
-            let mut addresses = ExamAddresses::open(cluster, &options.args.functions).await?;
+            let mut addresses = ExamAddresses::open(cluster).await?;
             addresses.variables.extend(environment::user_options());
             prepare_grants_and_schema(cluster, options.schema.as_ref()).await?;
+            cluster.install_audit(&[sql::DATABASE, sql::audit::TEMPLATE_DATABASE]).await?;
             let mut examiner =
                 Examiner::start(cluster, addresses, &options.args.argv, options.args.limits, Some(&options.output))?;
+            examiner.check = options.check.as_deref();
             let report = examiner.run_trial(*trial, pause).await?;
             (examiner, report)
         };
@@ -117,6 +124,8 @@ struct Examiner<'a> {
     limits: ExamLimits,
     /// Whether the program was seen to use a standby.
     has_reader: bool,
+    /// The queries of `--check`.
+    check: Option<&'a str>,
 }
 
 impl<'a> Examiner<'a> {
@@ -129,16 +138,21 @@ impl<'a> Examiner<'a> {
     ) -> Result<Self, ExamAbort> {
         let program = ExaminedProgram::start(words, &addresses.variables, output);
         let program = program.map_err(|why| ExamAbort(exit::USAGE, format!("can't run {}: {why}", words[0])))?;
-        Ok(Self { cluster, program, addresses, limits, has_reader: false })
+        Ok(Self { cluster, program, addresses, limits, has_reader: false, check: None })
     }
 
     async fn run_trial(&mut self, trial: Trial, pause: Duration) -> Result<TrialReport, ExamAbort> {
         let taps = self.addresses.taps.clone();
         let since = taps.now_ms();
-        self.wait_for_next_commit().await?;
+        taps.evidence().start_trial(since);
+        let primary = self.wait_for_next_commit().await?;
+        if let Some(check) = self.check {
+            // An error in its SQL shouldn't wait for the end of the trial.
+            self.cluster.run_check(&primary, check).await?;
+        }
         // Ignore those of a migration at startup.
         taps.evidence().has_transactions = false;
-        taps.evidence().inserts = false;
+        taps.evidence().effect = WriteEffect::None;
         sleep(pause).await;
         if trial == Trial::Promotion {
             self.wait_for_evidence(|evidence| {
@@ -155,10 +169,35 @@ impl<'a> Examiner<'a> {
             Err(why) => return Ok(TrialReport::skipped(trial, why)),
         };
         self.cluster.report_grade(trial, Grade::Running, trial.description()).await;
-        taps.evidence().start_fault(taps.now_ms(), &roles.old, read.as_ref());
-        self.inject_trial_fault(trial, &roles).await?;
-        taps.evidence().record_cluster_writable(taps.now_ms(), &roles.new);
         let limit_ms = self.limits.recover.as_millis() as u64;
+        taps.evidence().start_fault(taps.now_ms(), &roles.old, read.as_ref(), limit_ms);
+        if !self.await_fault_point(trial, &roles.old).await {
+            if let Some(how) = self.program.exit_summary().await {
+                return Err(early_exit_error(&how));
+            }
+            let mut report = TrialReport::skipped(trial, String::new());
+            report.mark_inconclusive(
+                &format!("The fault was not injected: the program had stopped writing to {}.", roles.old),
+                WRITE_MORE,
+            );
+            return Ok(report);
+        }
+        let injected = self.inject_trial_fault(trial, &roles).await?;
+        taps.evidence().record_cluster_writable(taps.now_ms(), &roles.new);
+        let mut report = self.wait_for_recovery(trial, limit_ms).await?;
+        if !injected.has_reached_program {
+            report.mark_inconclusive(
+                "The fault never reached the program: it didn't connect while its address was stale.",
+                WRITE_MORE,
+            );
+        }
+        self.evaluate_data((&roles.old, &roles.new), injected.saved_changes, &mut report).await?;
+        Ok(report)
+    }
+
+    /// Waits until the program has recovered, or has failed to.
+    async fn wait_for_recovery(&mut self, trial: Trial, limit_ms: u64) -> Result<TrialReport, ExamAbort> {
+        let taps = &self.addresses.taps;
         loop {
             let ended = self.program.exit_summary().await;
             let verdict = taps.evidence().verdict(trial, taps.now_ms(), limit_ms, ended.as_deref());
@@ -214,7 +253,7 @@ impl<'a> Examiner<'a> {
                     let errors: String =
                         evidence.errors.keys().map(|state| format!(" It got SQLSTATE {state}.")).collect();
                     format!(
-                        "the program opened {}, and wrote nothing {limit}.{errors} Name functions that write with --writes.",
+                        "the program opened {}, and wrote nothing to a table {limit}.{errors}",
                         count_with_noun(evidence.opened, "connection")
                     )
                 }

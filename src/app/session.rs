@@ -162,7 +162,11 @@ impl<R: Runtime> LabSession<R> {
     /// A handle for an examiner, which controls the lab from its own task.
     pub fn lab_handle(&self) -> LabHandle {
         self.states.send_replace(Arc::new(self.lab.clone()));
-        LabHandle { states: self.states.subscribe(), inbox: self.context.out.clone() }
+        let context = Arc::downgrade(&self.context);
+        let control = move |node: &NodeName| {
+            context.upgrade().ok_or("the lab has closed")?.control_connection(node).map_err(|why| why.to_string())
+        };
+        LabHandle { states: self.states.subscribe(), inbox: self.context.out.clone(), control: Arc::new(control) }
     }
 
     /// The time since the lab started.

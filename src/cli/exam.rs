@@ -12,7 +12,7 @@ use crate::model::work::exam::{TRIALS, Trial};
 /// The application, trials and cluster of an exam.
 #[derive(Args, Clone, Debug)]
 pub struct ExamArgs {
-    /// Only these trials.
+    /// Only these trials. `disconnect` runs only if it is named here.
     #[arg(long, value_name = "NAME", num_args = 1.., value_delimiter = ',', value_parser = trial_parser())]
     pub only: Vec<Trial>,
     /// The same seed gives the same order of trials, and the same pauses.
@@ -27,8 +27,11 @@ pub struct ExamArgs {
     /// Load this file on every primary first: SQL for psql, or an archive of pg_dump.
     #[arg(long, value_name = "FILE")]
     pub schema: Option<PathBuf>,
-    /// A function that writes: a query which calls it counts as a write. Repeatable.
-    #[arg(long = "writes", value_name = "FUNCTION")]
+    /// Queries that run on the primary after each trial. Any row that they return fails the trial.
+    #[arg(long, value_name = "FILE.sql")]
+    pub check: Option<PathBuf>,
+    /// No longer needed: the exam sees the writes of all functions.
+    #[arg(long = "writes", value_name = "FUNCTION", hide = true)]
     pub functions: Vec<String>,
     /// Exit with code 1 if a trial is inconclusive, too.
     #[arg(long)]

@@ -1,20 +1,27 @@
-//! Evaluates a trial from the events on the program's connections. All times are milliseconds since the exam started.
+//! Evaluates whether a program has recovered, from the events on its connections. All times are milliseconds since the exam started.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use crate::exam::{TransactionWrites, TrialMetrics, TrialReport, WireEvent};
+use crate::exam::commits::{Answer, History, SentTransaction};
+use crate::exam::regular_writes::RegularWrites;
+use crate::exam::{Transaction, TrialMetrics, TrialReport, WireEvent, WriteEffect};
 use crate::model::NodeName;
-use crate::model::basics::text::{count_with_noun, format_micros, singular_or_plural};
+use crate::model::basics::text::{count_with_noun, format_micros, joined, singular_or_plural};
 use crate::model::work::exam::{Grade, Trial};
 
 /// A program has recovered when it has worked this long without a refused write.
 const STEADY_MS: u64 = 1_000;
+/// After a withheld commit it gets this long, unless it has sent that again: one thread may back off while the others work.
+const RETRY_MS: u64 = 3_000;
+/// A `LISTEN` that is younger at the fault may serve only one request.
+const LASTING_LISTEN_MS: u64 = 1_000;
 /// `read_only_sql_transaction`.
 const READ_ONLY: &str = "25006";
 /// `undefined_table`.
 const UNDEFINED_TABLE: &str = "42P01";
-/// How many commits are remembered, to detect whether the program's writes are distinguishable.
-const MAX_REMEMBERED_COMMITS: usize = 100_000;
+/// How many transactions of the healthy cluster are kept at least, and how many in all at most.
+const BASELINE_TRANSACTIONS: usize = 2_000;
+const MAX_TRANSACTIONS: usize = 50_000;
 
 /// What one run of the program has done.
 #[derive(Debug, Default)]
@@ -25,10 +32,10 @@ pub struct Evidence {
     pub uses_standby: bool,
     /// Whether it abandoned connections for lack of encryption. False once it has connected without: some drivers reconnect for that.
     pub needs_encryption: Option<bool>,
-    /// When it last changed its schema.
+    /// When it first committed, or last changed its schema.
     pub altered: Option<u64>,
-    /// Whether it commits new rows.
-    pub inserts: bool,
+    /// The greatest effect of its commits.
+    pub effect: WriteEffect,
     /// Whether it writes in transactions of several statements.
     pub has_transactions: bool,
     /// The time and the node of its last commit.
@@ -37,11 +44,27 @@ pub struct Evidence {
     pub reads: BTreeMap<NodeName, (u64, BTreeSet<u64>)>,
     /// How often each SQLSTATE occurred since the last fault started.
     pub errors: BTreeMap<String, u64>,
+    /// Its transactions on the healthy cluster, and those of the current trial.
+    pub history: History,
     connections: BTreeMap<u64, ObservedConnection>,
-    commits: HashSet<u64>,
-    /// Whether it has inserted the same rows twice without a reason.
-    repeats: bool,
+    regular_writes: RegularWrites,
+    /// The errors that it had before the first fault: SQLSTATE and statement.
+    usual_errors: HashSet<(String, u64)>,
+    phase: Phase,
     fault: TrialFault,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Phase {
+    /// Before the first fault.
+    #[default]
+    Start,
+    /// From a fault until its verdict.
+    Fault,
+    /// From then until the next trial.
+    Repair,
+    /// Before a later fault.
+    Healthy,
 }
 
 #[derive(Debug)]
@@ -49,23 +72,27 @@ struct ObservedConnection {
     node: NodeName,
     waits_since: Option<u64>,
     refused_since: Option<u64>,
+    /// Since when it listens on each channel.
+    channels: BTreeMap<String, u64>,
 }
 
 #[derive(Debug, Default)]
 struct TrialFault {
     at: u64,
     node: Option<NodeName>,
+    /// The length of the history at that time.
+    baseline: usize,
     /// The queries that ran on a standby, until one of them has succeeded again on any node.
     reads: BTreeSet<u64>,
-    /// Whether a commit without an answer is one that the program makes anyway from time to time.
-    is_routine: bool,
+    /// The regularly written tables, each until it is written again.
+    tables: BTreeSet<String>,
+    channels: BTreeSet<String>,
     ready: Option<u64>,
     recovered: Option<u64>,
     refused: Option<(u64, NodeName)>,
-    withheld: Option<TransactionWrites>,
-    unknown: Vec<u64>,
-    again: BTreeSet<u64>,
-    is_duplicated: bool,
+    misses_table: bool,
+    /// The first statement of the withheld transaction, until it is committed again.
+    withheld: Option<u64>,
 }
 
 fn format_ms(ms: u64) -> String {
@@ -75,7 +102,12 @@ fn format_ms(ms: u64) -> String {
 impl Evidence {
     /// Records an event on a connection to a node.
     pub fn record_wire_event(&mut self, now: u64, connection_id: u64, node: &NodeName, event: WireEvent) {
-        let new = || ObservedConnection { node: node.clone(), waits_since: None, refused_since: None };
+        let new = || ObservedConnection {
+            node: node.clone(),
+            waits_since: None,
+            refused_since: None,
+            channels: BTreeMap::new(),
+        };
         let connection = self.connections.entry(connection_id).or_insert_with(new);
         match event {
             WireEvent::Opened => self.opened += 1,
@@ -90,57 +122,106 @@ impl Evidence {
                 }
             }
             WireEvent::Altered => self.altered = Some(now),
+            WireEvent::Listen(channel) => drop(connection.channels.entry(channel).or_insert(now)),
+            WireEvent::Unlisten(which) => {
+                connection.channels.retain(|channel, _| which.as_ref().is_some_and(|which| which != channel))
+            }
             WireEvent::InTransaction => self.has_transactions = true,
-            WireEvent::Committed(writes) => {
+            WireEvent::Committed(transaction) => {
                 connection.refused_since = None;
-                self.record_commit(now, node, writes);
+                self.record_commit(now, node, &transaction);
+                self.remember(transaction, node, Answer::Acknowledged);
             }
-            WireEvent::Withheld(writes) => {
-                self.fault.withheld = Some(writes);
-                self.record_unanswered_commit(writes);
+            WireEvent::Withheld(transaction) => {
+                self.fault.withheld = transaction.statements.first().map(|first| first.hash);
+                self.remember(transaction, node, Answer::Withheld);
             }
-            WireEvent::Unknown(writes) => self.record_unanswered_commit(writes),
-            WireEvent::Error(state) => {
-                if state == READ_ONLY {
-                    connection.refused_since.get_or_insert(now);
-                    self.fault.refused = Some((now, node.clone()));
-                }
+            WireEvent::Unanswered(transaction) => self.remember(transaction, node, Answer::Missing),
+            WireEvent::Error(state, statement) => {
                 self.needs_encryption = Some(false);
-                *self.errors.entry(state).or_default() += 1;
+                *self.errors.entry(state.clone()).or_default() += 1;
+                let error = (state, statement);
+                if self.phase == Phase::Start {
+                    self.usual_errors.insert(error);
+                } else if !self.usual_errors.contains(&error) {
+                    self.fault.misses_table |= error.0 == UNDEFINED_TABLE;
+                    if error.0 == READ_ONLY {
+                        connection.refused_since.get_or_insert(now);
+                        self.fault.refused = Some((now, node.clone()));
+                    }
+                }
             }
             WireEvent::NeedsEncryption => self.needs_encryption = self.needs_encryption.or(Some(true)),
             WireEvent::Closed => drop(self.connections.remove(&connection_id)),
         }
     }
 
-    fn record_unanswered_commit(&mut self, writes: TransactionWrites) {
-        self.fault.is_routine |= self.commits.contains(&writes.fingerprint);
-        self.fault.unknown.push(writes.fingerprint);
+    fn remember(&mut self, transaction: Transaction, node: &NodeName, answer: Answer) {
+        let all = &mut self.history.0;
+        let is_kept = match (self.phase, answer) {
+            (Phase::Fault, Answer::Acknowledged) => all.len() < MAX_TRANSACTIONS,
+            (Phase::Fault, _) | (Phase::Start | Phase::Healthy, Answer::Acknowledged) => true,
+            _ => false,
+        };
+        all.extend(is_kept.then(|| SentTransaction { transaction, node: node.clone(), answer }));
+        if matches!(self.phase, Phase::Start | Phase::Healthy) && all.len() > 2 * BASELINE_TRANSACTIONS {
+            all.drain(..BASELINE_TRANSACTIONS);
+        }
     }
 
-    fn record_commit(&mut self, now: u64, node: &NodeName, writes: TransactionWrites) {
+    fn record_commit(&mut self, now: u64, node: &NodeName, transaction: &Transaction) {
         let fault = &mut self.fault;
-        self.committed = Some((now, node.clone()));
-        fault.recovered = fault.recovered.or(fault.ready.map(|_| now));
-        self.inserts |= writes.inserts;
-        self.repeats |= writes.inserts && self.commits.contains(&writes.fingerprint);
-        if self.commits.len() < MAX_REMEMBERED_COMMITS {
-            self.commits.insert(writes.fingerprint);
+        if self.committed.replace((now, node.clone())).is_none() {
+            self.altered = Some(now);
         }
-        if fault.unknown.contains(&writes.fingerprint) {
-            fault.again.insert(writes.fingerprint);
-            fault.is_duplicated |= writes.inserts && fault.withheld == Some(writes);
+        self.effect = self.effect.max(transaction.effect);
+        fault.recovered = fault.recovered.or(fault.ready.map(|_| now));
+        fault.withheld.take_if(|withheld| transaction.statements.iter().any(|one| one.hash == *withheld));
+        for table in transaction.tables().collect::<BTreeSet<_>>() {
+            match self.phase {
+                Phase::Start | Phase::Healthy => self.regular_writes.record(now, table),
+                Phase::Fault if fault.ready.is_some() => drop(fault.tables.remove(table)),
+                Phase::Fault | Phase::Repair => {}
+            }
         }
     }
 
-    /// Records the start of a fault on this node. `read` is a standby that the program reads from; those reads must recover too.
-    pub fn start_fault(&mut self, now: u64, node: &NodeName, read_standby: Option<&NodeName>) {
-        let reads = read_standby
-            .and_then(|standby| self.reads.get(standby))
-            .map(|(_, queries)| queries.clone())
-            .unwrap_or_default();
+    /// The cluster is healthy, and the next trial begins. Retries after the last fault are not the program's usual behaviour.
+    pub fn start_trial(&mut self, now: u64) {
+        if matches!(self.phase, Phase::Fault | Phase::Repair) {
+            self.history.0.truncate(self.fault.baseline);
+            self.regular_writes.resume(now);
+            self.phase = Phase::Healthy;
+        }
+    }
+
+    /// Records what the program does before a fault on this node: all that must recover within `limit_ms`. `read_standby` is one that it reads from.
+    pub fn start_fault(&mut self, now: u64, node: &NodeName, read_standby: Option<&NodeName>, limit_ms: u64) {
+        let reads = read_standby.and_then(|standby| self.reads.get(standby));
+        let channels = self.connections.values().flat_map(|connection| &connection.channels);
+        let channels = channels.filter(|(_, since)| now >= **since + LASTING_LISTEN_MS);
+        self.fault = TrialFault {
+            at: now,
+            node: Some(node.clone()),
+            baseline: self.history.0.len(),
+            reads: reads.map(|(_, queries)| queries.clone()).unwrap_or_default(),
+            tables: self.regular_writes.tables(now, limit_ms),
+            channels: channels.map(|(channel, _)| channel.clone()).collect(),
+            ..TrialFault::default()
+        };
         self.errors.clear();
-        self.fault = TrialFault { at: now, node: Some(node.clone()), reads, ..TrialFault::default() };
+        self.phase = Phase::Fault;
+    }
+
+    /// The program has triggered the fault's trap. The outage counts from now.
+    pub fn record_trap_triggered(&mut self, now: u64) {
+        self.fault.at = now;
+    }
+
+    /// Ends the trial, and returns its transactions with those before it.
+    pub fn finish_trial(&mut self) -> History {
+        self.phase = Phase::Repair;
+        self.history.clone()
     }
 
     /// Whether the program has tried to write since the fault: on this new primary, or on a server that refused it.
@@ -155,7 +236,7 @@ impl Evidence {
         self.connections.values_mut().filter(|one| one.node == *primary).for_each(|one| one.refused_since = None);
     }
 
-    /// The result, once there is one. `limit_ms` is the time to recover; `ended` says how the program ended, if it has.
+    /// Whether the program has recovered, once that is decided. `limit_ms` is the time to recover; `program_exit` says how the program ended, if it has.
     pub fn verdict(&self, trial: Trial, now: u64, limit_ms: u64, program_exit: Option<&str>) -> Option<TrialReport> {
         let ready = self.fault.ready?;
         let metrics = self.trial_metrics(ready);
@@ -163,13 +244,14 @@ impl Evidence {
             Some(how) => Some((format!("The program {how}"), "Catch the error, reconnect, and keep retrying.")),
             None => self.failure_reason_and_advice(trial, now, limit_ms, &metrics),
         };
-        let is_steady = failure.is_none() && self.fault.recovered.is_some_and(|at| now >= at + STEADY_MS);
+        let steady_ms = if self.fault.withheld.is_some() { RETRY_MS } else { STEADY_MS };
+        let is_steady = failure.is_none() && self.fault.recovered.is_some_and(|at| now >= at + steady_ms);
         if !is_steady && program_exit.is_none() && now < ready + limit_ms + STEADY_MS {
             return None;
         }
-        let (grade, why, advice) = match failure.or_else(|| self.duplicate_write_and_advice()) {
+        let (grade, why, advice) = match failure {
             Some((why, advice)) => (Grade::Failed, why, advice.to_owned()),
-            None => (Grade::Passed, pass_summary(&metrics), String::new()),
+            None => (Grade::Passed, "Writes succeed again.".to_owned(), String::new()),
         };
         Some(TrialReport { trial, grade, why, advice, metrics })
     }
@@ -185,9 +267,18 @@ impl Evidence {
             errors: self.errors.clone(),
             stale_connections: self.refused_connections().count(),
             hanging_connections: self.connections.values().filter(hangs).count(),
-            unknown_commits: fault.unknown.len(),
-            sent_again: (!self.repeats && !fault.is_routine).then_some(fault.again.len()),
+            stalled_tables: fault.tables.iter().cloned().collect(),
+            lost_channels: self.lost_channels(),
+            ..TrialMetrics::default()
         }
+    }
+
+    /// A channel with a new name replaces an old one: some programs name a channel after their connection.
+    fn lost_channels(&self) -> Vec<String> {
+        let served = self.connections.values().filter(|one| self.fault.node.as_ref() != Some(&one.node));
+        let live: BTreeSet<&String> = served.flat_map(|one| one.channels.keys()).collect();
+        let lost = self.fault.channels.iter().filter(|channel| !live.contains(channel));
+        if live.len() < self.fault.channels.len() { lost.cloned().collect() } else { Vec::new() }
     }
 
     fn refused_connections(&self) -> impl Iterator<Item = (u64, &NodeName)> {
@@ -221,7 +312,7 @@ impl Evidence {
         let is_late = metrics.recovered_ms.is_none_or(|ms| ms > limit_ms);
         if is_late || metrics.hanging_connections > 0 {
             let advice = match trial {
-                _ if self.errors.contains_key(UNDEFINED_TABLE) => {
+                _ if self.fault.misses_table => {
                     "A table is missing on the new primary: --schema creates it on all of them."
                 }
                 Trial::Cut => "Set tcp_user_timeout and keepalives (JDBC: socketTimeout), and connect_timeout.",
@@ -237,16 +328,23 @@ impl Evidence {
                 advice,
             ));
         }
+        if !metrics.stalled_tables.is_empty() {
+            let tables = joined(&metrics.stalled_tables, ", ");
+            let why = format!(
+                "The program wrote {tables} regularly before the fault, and not within {limit} after it. Other writes succeed."
+            );
+            return Some((why, "Every thread and worker must catch the error and reconnect."));
+        }
+        if !metrics.lost_channels.is_empty() {
+            let channels = joined(&metrics.lost_channels, ", ");
+            let why = format!(
+                "Writes succeed, but the program did not LISTEN on {channels} again within {limit}. It misses all notifications."
+            );
+            return Some((why, "Check the listening connection regularly, and run LISTEN again after each reconnect."));
+        }
         (!self.fault.reads.is_empty()).then(|| {
             let advice = "Let readers reconnect and accept any server: target_session_attrs=prefer-standby.";
             (format!("Writes succeed, but no read did within {limit}."), advice)
-        })
-    }
-
-    fn duplicate_write_and_advice(&self) -> Option<(String, &'static str)> {
-        (self.fault.is_duplicated && !self.repeats).then(|| {
-            let why = "A commit got no answer, and the program sent it again. Both were committed: the same row was inserted twice.";
-            (why.to_owned(), "Give the row a key that the client chooses, and retry with ON CONFLICT DO NOTHING.")
         })
     }
 }
@@ -260,16 +358,4 @@ fn describe_hanging_connections(metrics: &TrialMetrics) -> String {
             singular_or_plural(n, "waits", "wait")
         ),
     }
-}
-
-/// The summary of a passed trial.
-fn pass_summary(metrics: &TrialMetrics) -> String {
-    let unknown = format!(" {} got no answer", count_with_noun(metrics.unknown_commits as u64, "commit"));
-    let commits = match metrics.sent_again {
-        _ if metrics.unknown_commits == 0 => String::new(),
-        Some(0) => format!("{unknown}."),
-        Some(again) => format!("{unknown}, and the program sent {again} again."),
-        None => format!("{unknown}. The program's writes are identical, so a retry can't be detected."),
-    };
-    format!("Writes succeed again.{commits}")
 }

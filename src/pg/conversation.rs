@@ -1,65 +1,57 @@
-//! Passively decodes the traffic between an application and a server (manual, "Message Flow") and reports reads, commits and errors.
+//! Follows the traffic between an application and a server (manual, "Message Flow"), and reports its transactions, reads and errors.
+//!
+//! The notices of the exam's [triggers](super::sql::audit) say which statements write and when they commit. They are removed from the server's
+//! responses, and everything else passes unchanged.
 
 use std::collections::{HashMap, VecDeque};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{DefaultHasher, Hasher as _};
 
-use crate::exam::{TransactionWrites, WireEvent};
+use crate::exam::{Transaction, WireEvent, WriteEffect, WriteStatement};
+use crate::pg::classify::parse_error_fields;
 use crate::pg::framing::Framer;
+use crate::pg::sql::audit;
+use statement::Statement;
 
-/// The maximum number of bytes inspected per message.
-const MAX_INSPECTED_BYTES: usize = 64 << 10;
+mod statement;
+
 /// The codes of `SSLRequest` and `GSSENCRequest`.
-const ENCRYPTION: [[u8; 4]; 2] = [80_877_103_u32.to_be_bytes(), 80_877_104_u32.to_be_bytes()];
+const ENCRYPTION: [u32; 2] = [80_877_103, 80_877_104];
+/// The code of `CancelRequest`.
+const CANCEL: u32 = 80_877_102;
 /// The first byte of a TLS handshake, with which `sslnegotiation=direct` begins.
 const HANDSHAKE: u8 = 0x16;
-const WRITES: [&str; 5] = ["insert", "update", "delete", "merge", "call"];
 
 /// One connection.
 #[derive(Debug, Default)]
 pub struct ProtocolTracker {
-    /// Functions that write, in lower case: the wire doesn't reveal whether a query writes.
-    functions: Vec<String>,
     up: MessageReader,
     down: MessageReader,
     /// Whether the start-up message has passed: messages have a type from then on.
     has_started: bool,
     wants_encryption: bool,
     was_denied: bool,
-    prepared: HashMap<Vec<u8>, StatementInfo>,
-    portals: HashMap<Vec<u8>, StatementInfo>,
+    prepared: HashMap<Vec<u8>, Statement>,
+    portals: HashMap<Vec<u8>, Statement>,
     /// Requests that await a response.
-    pending: VecDeque<PendingQuery>,
-    writes: Option<TransactionWrites>,
-    /// The hash of the last write: a query with several writes counts once.
-    last: u64,
-    in_transaction: bool,
-    is_rolled_back: bool,
+    pending: VecDeque<(Request, Statement)>,
+    /// The writes of the open transaction.
+    open: Option<Transaction>,
+    /// The writes whose commit has begun, until the server is ready again.
+    committing: Option<Transaction>,
+    ends_with_commit_notice: bool,
+    /// What has happened since the server was last ready.
+    has_failed: bool,
+    has_first_write: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
-enum PendingQuery {
-    Query(StatementInfo),
-    Execute(StatementInfo),
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Request {
+    Query,
+    /// `Parse`, `Bind` or `Describe`.
+    Preparation,
+    Execute,
+    /// Anything else that ends with `ReadyForQuery`.
     Sync,
-}
-
-/// What the words of a statement suggest. The server's answer decides where it can.
-#[derive(Clone, Copy, Debug, Default)]
-struct StatementInfo {
-    hash: u64,
-    /// A hash of its words without their values.
-    shape: u64,
-    writes: bool,
-    upserts: bool,
-    reads: bool,
-    begins: bool,
-    commits: bool,
-}
-
-fn hash(value: impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
 }
 
 /// A string that ends with a zero, and what follows it.
@@ -67,168 +59,180 @@ fn split_c_string(bytes: &[u8]) -> (&[u8], &[u8]) {
     bytes.iter().position(|byte| *byte == 0).map_or((bytes, &[]), |end| (&bytes[..end], &bytes[end + 1..]))
 }
 
-/// SQL without its comments and strings.
-fn strip_comments_and_strings(mut text: &str) -> String {
-    let mut code = String::new();
-    while let Some(first) = text.chars().next() {
-        let left_out = [("'", "'"), ("--", "\n"), ("/*", "*/")].into_iter().find(|(open, _)| text.starts_with(open));
-        code.push(if left_out.is_some() { ' ' } else { first.to_ascii_lowercase() });
-        text = match left_out {
-            Some((open, close)) => text[open.len()..].split_once(close).map_or("", |(_, rest)| rest),
-            None => &text[first.len_utf8()..],
-        };
-    }
-    code
-}
-
-impl StatementInfo {
-    fn from_sql(text: &[u8], functions: &[String]) -> Self {
-        let code = strip_comments_and_strings(&String::from_utf8_lossy(text));
-        let words = code.split(|c: char| !c.is_alphanumeric() && c != '_');
-        let words: Vec<&str> = words.filter(|word| word.starts_with(|c: char| !c.is_numeric())).collect();
-        let first = words.first().copied().unwrap_or_default();
-        let changes = |pair: &[&str]| WRITES[..4].contains(&pair[1]) && !["for", "key"].contains(&pair[0]);
-        Self {
-            hash: hash(text),
-            shape: hash(&words),
-            writes: match first {
-                _ if functions.iter().any(|name| words.contains(&name.as_str())) => true,
-                "with" | "begin" => words.windows(2).any(changes),
-                "copy" => words.contains(&"stdin"),
-                _ => WRITES.contains(&first),
-            },
-            upserts: words.windows(2).any(|pair| pair == ["do", "update"]),
-            reads: first == "table" || words.windows(2).any(|pair| pair[0] == "from" && !pair[1].starts_with("pg_")),
-            begins: ["begin", "start"].contains(&first),
-            commits: first == "end" || words.contains(&"commit"),
-        }
-    }
-}
-
-impl PendingQuery {
-    fn statement(self) -> Option<StatementInfo> {
-        if let Self::Query(statement) | Self::Execute(statement) = self { Some(statement) } else { None }
-    }
-}
-
 impl ProtocolTracker {
-    /// A query that calls one of these functions counts as a write.
-    pub fn new(functions: &[String]) -> Self {
-        let bare = |name: &String| name.rsplit('.').next().unwrap_or_default().to_ascii_lowercase();
-        Self { functions: functions.iter().map(bare).collect(), ..Self::default() }
-    }
-
     /// Consumes bytes sent by the client.
     pub fn on_client_bytes(&mut self, mut bytes: &[u8]) -> Vec<WireEvent> {
         if !self.has_started && self.up.framer.is_at_boundary() && bytes.first() == Some(&HANDSHAKE) {
             self.was_denied = true;
         }
-        while let Some((kind, body)) = self.up.next_message(&mut bytes, self.has_started) {
-            let (name, rest) = split_c_string(&body);
-            match kind {
-                _ if !self.has_started => {
-                    self.wants_encryption = ENCRYPTION.iter().any(|code| body.starts_with(code));
+        while let Some(Message { kind, code, body }) = self.up.next_message(&mut bytes, !self.has_started, None) {
+            match code {
+                Some(code) => {
+                    self.wants_encryption = ENCRYPTION.contains(&code);
                     self.has_started = !self.wants_encryption;
+                    // A cancel request gets no response, and drivers send it in the background.
+                    let is_login = self.has_started && code != CANCEL;
+                    self.pending.extend(is_login.then(|| (Request::Sync, Statement::default())));
                 }
-                b'Q' => self.pending.push_back(PendingQuery::Query(StatementInfo::from_sql(name, &self.functions))),
-                b'P' => drop(
-                    self.prepared
-                        .insert(name.to_vec(), StatementInfo::from_sql(split_c_string(rest).0, &self.functions)),
-                ),
-                b'B' => {
-                    let (prepared, parameters) = split_c_string(rest);
-                    let statement = self.prepared.get(prepared).copied().unwrap_or_default();
-                    let hash = hash((statement.hash, bind_parameter_bytes(parameters)));
-                    self.portals.insert(name.to_vec(), StatementInfo { hash, ..statement });
-                }
-                b'E' => self.pending.push_back(PendingQuery::Execute(self.portals.remove(name).unwrap_or_default())),
-                b'C' => drop(name.strip_prefix(b"S").map(|name| self.prepared.remove(name))),
-                b'S' | b'F' => self.pending.push_back(PendingQuery::Sync),
-                // The server has ignored each Sync since the COPY began.
-                b'c' | b'f' => drop(self.pending.pop_back_if(|last| matches!(last, PendingQuery::Sync))),
-                _ => {}
+                None => self.on_client_message(kind, &body),
             }
         }
-        vec![WireEvent::RequestSent]
+        let is_sending = self.has_started && self.up.framer.is_in_body();
+        Vec::from_iter(
+            (is_sending || self.wants_encryption || !self.pending.is_empty()).then_some(WireEvent::RequestSent),
+        )
     }
 
-    /// Consumes bytes sent by the server.
-    pub fn on_server_bytes(&mut self, mut bytes: &[u8]) -> Vec<WireEvent> {
+    fn on_client_message(&mut self, kind: u8, body: &[u8]) {
+        let (name, rest) = split_c_string(body);
+        match kind {
+            b'Q' => self.pending.push_back((Request::Query, Statement::from_sql(name))),
+            b'P' => {
+                let statement = Statement::from_sql(split_c_string(rest).0);
+                self.pending.push_back((Request::Preparation, statement.clone()));
+                self.prepared.insert(name.to_vec(), statement);
+            }
+            b'B' => {
+                let (prepared, parameters) = split_c_string(rest);
+                let mut statement = self.prepared.get(prepared).cloned().unwrap_or_default();
+                statement.content.write(bind_parameter_bytes(parameters));
+                self.pending.push_back((Request::Preparation, statement.clone()));
+                self.portals.insert(name.to_vec(), statement);
+            }
+            b'D' => self.pending.push_back((Request::Preparation, Statement::default())),
+            b'E' => self.pending.push_back((Request::Execute, self.portals.remove(name).unwrap_or_default())),
+            b'C' => drop(name.strip_prefix(b"S").map(|name| self.prepared.remove(name))),
+            b'S' | b'F' => self.pending.push_back((Request::Sync, Statement::default())),
+            b'd' => {
+                if let Some((_, copy)) = self.pending.iter_mut().rfind(|(request, _)| *request != Request::Sync) {
+                    copy.content.write(body);
+                }
+            }
+            // The server has ignored each Sync since the COPY began.
+            b'c' | b'f' => drop(self.pending.pop_back_if(|(request, _)| *request == Request::Sync)),
+            _ => {}
+        }
+    }
+
+    /// Consumes bytes sent by the server, and appends those that the client is to get to `forward`.
+    pub fn on_server_bytes(&mut self, mut bytes: &[u8], forward: &mut Vec<u8>) -> Vec<WireEvent> {
         let mut events = Vec::new();
         if std::mem::take(&mut self.wants_encryption) {
             // The lab's servers answer with one letter, N.
-            (self.was_denied, bytes) = (true, bytes.strip_prefix(b"N").unwrap_or(bytes));
+            let (answer, rest) = bytes.split_at(usize::from(bytes.starts_with(b"N")));
+            forward.extend(answer);
+            (self.was_denied, bytes) = (true, rest);
         }
-        while let Some((kind, body)) = self.down.next_message(&mut bytes, true) {
+        let was_waiting = !self.pending.is_empty();
+        while let Some(Message { kind, body, .. }) = self.down.next_message(&mut bytes, false, Some(forward)) {
+            self.ends_with_commit_notice = false;
             match kind {
+                b'1' | b'2' | b'T' | b'n' => {
+                    drop(self.pending.pop_front_if(|(request, _)| *request == Request::Preparation))
+                }
                 b'C' | b'I' | b's' => {
-                    events.extend(self.on_command_complete(&String::from_utf8_lossy(split_c_string(&body).0)));
+                    let done = self.pending.pop_front_if(|(request, _)| *request == Request::Execute);
+                    events.extend(done.into_iter().flat_map(|(_, statement)| statement.success_events()));
+                }
+                b'N' if !self.on_trigger_notice(&body, &mut events) => {
+                    forward.push(kind);
+                    forward.extend((body.len() as u32 + 4).to_be_bytes());
+                    forward.extend(body);
                 }
                 b'E' => {
-                    let state = body.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(b"C"));
-                    events.push(WireEvent::Error(String::from_utf8_lossy(state.unwrap_or_default()).into_owned()));
-                    self.is_rolled_back = true;
+                    let shape = self.pending.front().map_or(0, |(_, statement)| statement.shape);
+                    events.push(WireEvent::Error(parse_error_fields(&body).code, shape));
+                    self.has_failed = true;
+                    self.skip_to_sync();
                 }
-                b'Z' => self.on_ready_for_query(body.first().copied(), &mut events),
+                b'Z' => self.on_ready_for_query(body.first() == Some(&b'I'), &mut events),
                 _ => {}
             }
         }
+        events.extend((was_waiting && self.pending.is_empty()).then_some(WireEvent::Answered));
         events
     }
 
-    fn on_command_complete(&mut self, tag: &str) -> Option<WireEvent> {
-        let statement = self.pending.front().and_then(|request| request.statement()).unwrap_or_default();
-        self.pending.pop_front_if(|request| matches!(request, PendingQuery::Execute(_)));
-        let verb = tag.split(' ').next().unwrap_or_default().to_lowercase();
-        self.is_rolled_back = verb == "rollback";
-        // A portal that is suspended has no tag.
-        let has_rows = ["select", "copy", ""].contains(&verb.as_str());
-        if WRITES.contains(&verb.as_str()) || (has_rows && statement.writes) {
-            self.record_write(statement).inserts |= verb == "insert" && !tag.ends_with(" 0") && !statement.upserts;
-            return None;
+    /// Whether the last message was the notice of a commit. It has flushed responses that a server otherwise sends only after the commit.
+    pub fn is_committing(&self) -> bool {
+        self.ends_with_commit_notice
+    }
+
+    /// Returns whether the notice comes from the exam's triggers.
+    fn on_trigger_notice(&mut self, body: &[u8], events: &mut Vec<WireEvent>) -> bool {
+        let notice = parse_error_fields(body);
+        match notice.code.as_str() {
+            audit::WROTE => self.record_write(&notice.message, notice.detail.unwrap_or_default()),
+            audit::COMMITS => {
+                self.committing = merge(self.committing.take(), self.open.take());
+                self.ends_with_commit_notice = true;
+            }
+            audit::ALTERED => events.push(WireEvent::Altered),
+            _ => return false,
         }
-        match verb.as_str() {
-            "commit" => self.writes.take().map(WireEvent::Committed),
-            "create" | "alter" | "drop" => Some(WireEvent::Altered),
-            _ => (has_rows && statement.reads).then_some(WireEvent::Read(statement.shape)),
+        true
+    }
+
+    fn record_write(&mut self, message: &str, database: String) {
+        let mut words = message.splitn(3, ' ');
+        let [id, effect, table] = std::array::from_fn(|_| words.next().unwrap_or_default());
+        self.has_first_write |= self.open.is_none();
+        let open = self.open.get_or_insert_with(|| Transaction { database, ..Transaction::default() });
+        open.effect = open.effect.max(match effect {
+            "2" => WriteEffect::Insert,
+            "1" => WriteEffect::Modify,
+            _ => WriteEffect::None,
+        });
+        if open.statements.last().is_none_or(|last| last.id != id) {
+            let current = self.pending.front_mut().map(|(_, statement)| statement);
+            let (hash, shape) = current.map_or((0, 0), |statement| {
+                statement.reads = false;
+                (DefaultHasher::finish(&statement.content), statement.shape)
+            });
+            open.statements.push(WriteStatement { id: id.to_owned(), hash, shape, tables: Vec::new() });
+        }
+        if let Some(last) = open.statements.last_mut().filter(|last| last.tables.iter().all(|known| known != table)) {
+            last.tables.push(table.to_owned());
         }
     }
 
-    fn record_write(&mut self, statement: StatementInfo) -> &mut TransactionWrites {
-        let is_new = std::mem::replace(&mut self.last, statement.hash) != statement.hash || self.writes.is_none();
-        let writes = self.writes.get_or_insert_default();
-        if is_new {
-            writes.fingerprint = hash((writes.fingerprint, statement.hash));
-        }
-        writes
+    /// After an error the server ignores messages of the extended protocol until the next `Sync`.
+    fn skip_to_sync(&mut self) {
+        while self
+            .pending
+            .pop_front_if(|(request, _)| matches!(request, Request::Preparation | Request::Execute))
+            .is_some()
+        {}
     }
 
-    fn on_ready_for_query(&mut self, status: Option<u8>, events: &mut Vec<WireEvent>) {
-        while matches!(self.pending.pop_front(), Some(PendingQuery::Execute(_))) {}
-        self.in_transaction = status != Some(b'I');
-        match status {
-            Some(b'I') => events.extend(self.writes.take().filter(|_| !self.is_rolled_back).map(WireEvent::Committed)),
-            Some(b'T') => events.extend(self.writes.map(|_| WireEvent::InTransaction)),
-            _ => {}
+    fn on_ready_for_query(&mut self, is_idle: bool, events: &mut Vec<WireEvent>) {
+        self.skip_to_sync();
+        let (done, committed) = (self.pending.pop_front(), self.committing.take());
+        let has_first_write = std::mem::take(&mut self.has_first_write);
+        self.open.take_if(|_| is_idle);
+        if !std::mem::take(&mut self.has_failed) {
+            events.extend(done.into_iter().flat_map(|(_, statement)| statement.success_events()));
+            events.extend(committed.map(WireEvent::Committed));
+            events.extend((has_first_write && self.open.is_some()).then_some(WireEvent::InTransaction));
         }
-        events.extend(self.pending.is_empty().then_some(WireEvent::Answered));
     }
 
-    /// The connection has closed: reports the unanswered requests.
+    /// The connection has closed: reports the writes whose outcome the client doesn't know.
     pub fn on_connection_closed(&mut self) -> Vec<WireEvent> {
         let mut events = Vec::from_iter((self.was_denied && !self.has_started).then_some(WireEvent::NeedsEncryption));
-        for request in std::mem::take(&mut self.pending) {
-            let statement = request.statement().unwrap_or_default();
-            if statement.writes {
-                self.record_write(statement);
-            }
-            self.in_transaction = (self.in_transaction || statement.begins) && !statement.commits;
-            if !self.in_transaction && !matches!(request, PendingQuery::Execute(_)) {
-                events.extend(self.writes.take().map(WireEvent::Unknown));
-            }
-        }
+        events.extend([self.committing.take(), self.open.take()].into_iter().flatten().map(WireEvent::Unanswered));
         events
     }
+}
+
+/// A request may commit several times, as a procedure can. The client gets one answer for all.
+fn merge(first: Option<Transaction>, second: Option<Transaction>) -> Option<Transaction> {
+    first.into_iter().chain(second).reduce(|mut all, next| {
+        all.effect = all.effect.max(next.effect);
+        all.statements.extend(next.statements);
+        all.statements.dedup_by(|next, last| next.id == last.id);
+        all
+    })
 }
 
 /// The parameters of a `Bind` without the formats around them: drivers ask for other formats of the result once a statement is prepared.
@@ -242,23 +246,45 @@ fn bind_parameter_bytes(bind: &[u8]) -> &[u8] {
     found().unwrap_or(bind)
 }
 
+#[derive(Debug)]
+struct Message {
+    kind: u8,
+    /// The protocol version or request code of a startup message.
+    code: Option<u32>,
+    body: Vec<u8>,
+}
+
 /// Collects the messages of one direction.
 #[derive(Debug, Default)]
 struct MessageReader {
     framer: Framer,
-    current: Option<(u8, Vec<u8>)>,
+    current: Option<Message>,
 }
 
 impl MessageReader {
-    /// The type and the start of the body of the next message that ends in `bytes`.
-    fn next_message(&mut self, bytes: &mut &[u8], has_type_byte: bool) -> Option<(u8, Vec<u8>)> {
+    /// The next message that ends in `bytes`. With `forward`, all messages but notices are copied there as they arrive, and rows aren't collected.
+    fn next_message(
+        &mut self,
+        bytes: &mut &[u8],
+        is_startup: bool,
+        mut forward: Option<&mut Vec<u8>>,
+    ) -> Option<Message> {
         if self.current.is_none() {
-            let header = self.framer.consume_header(bytes, !has_type_byte)?;
-            self.current = Some((header.kind, header.code.into_iter().flat_map(u32::to_be_bytes).collect()));
+            let header = self.framer.consume_header(bytes, is_startup)?;
+            self.current = Some(Message { kind: header.kind, code: header.code, body: Vec::new() });
+            if let Some(forward) = forward.as_mut().filter(|_| header.kind != b'N') {
+                forward.push(header.kind);
+                forward.extend(header.length.to_be_bytes());
+            }
         }
-        let (_, body) = self.current.as_mut()?;
+        let message = self.current.as_mut()?;
         let piece = self.framer.consume_body(bytes);
-        body.extend(&piece[..piece.len().min(MAX_INSPECTED_BYTES - body.len())]);
+        if forward.is_none() || b"NEZ".contains(&message.kind) {
+            message.body.extend(piece);
+        }
+        if let Some(forward) = forward.filter(|_| message.kind != b'N') {
+            forward.extend(piece);
+        }
         self.current.take_if(|_| !self.framer.is_in_body())
     }
 }

@@ -5,6 +5,7 @@ use super::quote::{ident, literal};
 use crate::model::Lsn;
 
 pub mod application;
+pub mod audit;
 pub mod compare;
 pub mod files;
 pub mod fingerprints;

@@ -1,4 +1,4 @@
-//! The addresses that an application uses in an exam. Each tap forwards to a node, inspects the traffic, and can hold back a chosen response.
+//! The addresses that an application uses in an exam. Each tap forwards to a node, inspects the traffic, and can hold back a chosen message.
 //!
 //! Unlike other relays, a tap that gets another node keeps its open connections, as a name in DNS does. And its cut drops packets in the kernel,
 //! so that the application's `tcp_user_timeout` and keepalives work as on a real network.
@@ -20,8 +20,8 @@ use tokio_util::task::AbortOnDropHandle;
 use super::listener::{ListenAddress, Listener};
 use super::sockets::{self, SocketEntry};
 use super::{faults, lock_ignoring_poison};
-use crate::exam::WireEvent;
 use crate::exam::evidence::Evidence;
+use crate::exam::{WireEvent, WriteEffect};
 use crate::model::NodeName;
 use crate::pg::conversation::ProtocolTracker;
 
@@ -44,20 +44,20 @@ pub struct TapNetwork {
     pub down: BTreeSet<NodeName>,
     /// The node that no packet reaches.
     pub cut: Option<NodeName>,
-    /// The trap that this node's next matching response triggers. It fires once.
+    /// The trap that the next matching message to or from this node triggers. It fires once.
     pub trap: Option<(NodeName, Trap)>,
-    /// Whether a trap holds an answer back.
+    /// Whether a trap holds a message back.
     pub holds: bool,
 }
 
 /// Injects a fault at the same point of the application's work each time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trap {
-    /// The answer to a commit is held back, and then lost with its connection.
-    LoseCommit,
-    /// The same for a commit of a new row.
-    LoseInsert,
-    /// The answer to a write in an open transaction is held back.
+    /// A request is held back, so that it meets the fault.
+    HoldRequest,
+    /// The answer to a commit with at least this effect is held back, and then lost with its connection.
+    LoseCommit(WriteEffect),
+    /// The answer to the first write of an open transaction is held back.
     HoldTransaction,
     /// The cut begins with the answer to a commit, which still arrives.
     CutAfterCommit,
@@ -71,18 +71,18 @@ pub struct Taps {
     evidence: Mutex<Evidence>,
     started: Instant,
     connections: AtomicU64,
-    functions: Vec<String>,
     /// The last snapshot of this machine's sockets, which all connections behind a cut share.
     sockets: Mutex<Option<(Instant, Vec<SocketEntry>)>>,
 }
 
-impl Taps {
-    /// A query that calls one of these functions counts as a write.
-    pub fn new(functions: Vec<String>) -> Self {
+impl Default for Taps {
+    fn default() -> Self {
         let (network, evidence, connections, sockets) = Default::default();
-        Self { network, evidence, started: Instant::now(), connections, functions, sockets }
+        Self { network, evidence, started: Instant::now(), connections, sockets }
     }
+}
 
+impl Taps {
     /// What the taps have seen.
     pub fn evidence(&self) -> MutexGuard<'_, Evidence> {
         lock_ignoring_poison(&self.evidence)
@@ -158,8 +158,7 @@ struct TapConnection {
 impl TapConnection {
     fn new(taps: &Arc<Taps>, node: &NodeName) -> Self {
         let number = taps.connections.fetch_add(1, Ordering::Relaxed);
-        let conversation = Mutex::new(ProtocolTracker::new(&taps.functions));
-        Self { taps: Arc::clone(taps), number, node: node.clone(), conversation }
+        Self { taps: Arc::clone(taps), number, node: node.clone(), conversation: Mutex::default() }
     }
 
     fn record(&self, seen: Vec<WireEvent>) {
@@ -216,26 +215,35 @@ impl TapConnection {
             let mut chunk = vec![0; CHUNK];
             while let count @ 1.. = requests.read(&mut chunk).await? {
                 let seen = lock_ignoring_poison(&self.conversation).on_client_bytes(&chunk[..count]);
-                self.record(seen);
+                if self.trigger_trap(seen).is_some() {
+                    self.wait_for_network(|network| !network.holds).await;
+                }
                 // The server's final messages may still be in flight.
                 drop(to_server.write_all(&chunk[..count]).await);
             }
             Ok(())
         };
         let down = async {
-            let mut chunk = vec![0; CHUNK];
+            let (mut chunk, mut forward) = (vec![0; CHUNK], Vec::new());
             while let count @ 1.. = responses.read(&mut chunk).await? {
-                let seen = lock_ignoring_poison(&self.conversation).on_server_bytes(&chunk[..count]);
+                let (seen, is_committing) = {
+                    let mut conversation = lock_ignoring_poison(&self.conversation);
+                    (conversation.on_server_bytes(&chunk[..count], &mut forward), conversation.is_committing())
+                };
                 match self.trigger_trap(seen) {
+                    None if is_committing => continue,
                     None => {}
                     Some(Trap::CutAfterCommit) => set_packet_dropping(&to_program.as_ref().into(), true),
-                    Some(Trap::HoldTransaction) => self.wait_for_network(|network| !network.holds).await,
-                    Some(Trap::LoseCommit | Trap::LoseInsert) => {
+                    Some(Trap::HoldTransaction | Trap::HoldRequest) => {
+                        self.wait_for_network(|network| !network.holds).await
+                    }
+                    Some(Trap::LoseCommit(_)) => {
                         self.wait_for_network(|network| !network.holds).await;
                         break;
                     }
                 }
-                to_program.write_all(&chunk[..count]).await?;
+                to_program.write_all(&forward).await?;
+                forward.clear();
             }
             Ok(())
         };
@@ -245,15 +253,17 @@ impl TapConnection {
         }
     }
 
-    /// Records a response and returns the trap that it triggered.
-    fn trigger_trap(&self, seen: Vec<WireEvent>) -> Option<Trap> {
-        let commit =
-            seen.iter().find_map(|seen| if let WireEvent::Committed(writes) = seen { Some(*writes) } else { None });
+    /// Records events and returns the trap that they triggered.
+    fn trigger_trap(&self, mut seen: Vec<WireEvent>) -> Option<Trap> {
+        let effect =
+            |seen: &WireEvent| if let WireEvent::Committed(commit) = seen { Some(commit.effect) } else { None };
+        let committed = seen.iter().filter_map(effect).max();
         let fits = |(node, trap): &mut (NodeName, Trap)| match trap {
             _ if *node != self.node => false,
+            Trap::HoldRequest => seen.contains(&WireEvent::RequestSent),
             Trap::HoldTransaction => seen.contains(&WireEvent::InTransaction),
-            Trap::LoseInsert => commit.is_some_and(|writes| writes.inserts),
-            Trap::LoseCommit | Trap::CutAfterCommit => commit.is_some(),
+            Trap::LoseCommit(least) => committed >= Some(*least),
+            Trap::CutAfterCommit => committed.is_some(),
         };
         let mut triggered = None;
         self.taps.network.send_if_modified(|network| {
@@ -265,8 +275,12 @@ impl TapConnection {
             }
             triggered.is_some()
         });
-        let withheld = commit.filter(|_| matches!(triggered, Some(Trap::LoseCommit | Trap::LoseInsert)));
-        self.record(withheld.map_or(seen, |writes| vec![WireEvent::Withheld(writes)]));
+        if matches!(triggered, Some(Trap::LoseCommit(_))) {
+            let withhold =
+                |seen| if let WireEvent::Committed(commit) = seen { WireEvent::Withheld(commit) } else { seen };
+            seen = seen.into_iter().map(withhold).collect();
+        }
+        self.record(seen);
         triggered
     }
 }

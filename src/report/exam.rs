@@ -16,7 +16,8 @@ pub fn trial_row_cells(report: &TrialReport) -> [String; 5] {
     let metrics = &report.metrics;
     let errors: Vec<String> = metrics.errors.iter().map(|(state, count)| format!("{state} ({count})")).collect();
     let times = [seconds(metrics.outage_ms), metrics.recovered_ms.map_or("never".to_owned(), seconds)];
-    let [outage, recovered] = if report.grade == Grade::Skipped { Default::default() } else { times };
+    let had_no_fault = report.grade != Grade::Failed && metrics.recovered_ms.is_none();
+    let [outage, recovered] = if had_no_fault { Default::default() } else { times };
     [report.trial.to_string(), report.grade.word().to_owned(), outage, recovered, errors.join(", ")]
 }
 

@@ -38,14 +38,14 @@ fn command(env: &TestEnv, options: &str, script: &str) -> Command {
     command
 }
 
-fn exam(env: &TestEnv, options: &str, script: &str, code: i32) -> ExamReport {
+pub(super) fn exam(env: &TestEnv, options: &str, script: &str, code: i32) -> ExamReport {
     let out = command(env, options, script).output().unwrap();
     assert_eq!(out.status.code(), Some(code), "{}", String::from_utf8_lossy(&[out.stdout, out.stderr].concat()));
     assert!(env.lab_dirs_are_empty());
     serde_json::from_str(&read(env, "exam.json")).unwrap()
 }
 
-fn read(env: &TestEnv, file: &str) -> String {
+pub(super) fn read(env: &TestEnv, file: &str) -> String {
     std::fs::read_to_string(env.path().join(file)).unwrap()
 }
 

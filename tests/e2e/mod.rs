@@ -9,6 +9,8 @@ mod control_socket;
 mod eject;
 mod engines;
 mod exam;
+mod exam_data;
+mod exam_programs;
 mod export;
 mod fetch;
 mod goals;

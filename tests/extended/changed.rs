@@ -40,6 +40,8 @@ const TOUCHES: &[(&str, &[&str])] = &[
     ("src/app/cmd/exam", &["test/e2e::exam"]),
     ("src/app/examiner", &["test/e2e::exam", "-the-shop-"]),
     ("src/exam", &["test/e2e::exam"]),
+    ("src/pg/audit", &["test/e2e::exam"]),
+    ("src/pg/sql/audit", &["test/e2e::exam"]),
     ("src/pg/conversation", &["test/e2e::exam"]),
     ("src/relay/tap", &["test/e2e::exam"]),
     ("assets/exam", &["-the-shop-"]),

@@ -3,94 +3,111 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
+use replab::exam::changes::{Operation, RowChanges};
+use replab::exam::commits::{Answer, History, SentTransaction};
 use replab::exam::evidence::Evidence;
-use replab::exam::{TransactionWrites, WireEvent, plan_trials_with_pauses};
+use replab::exam::{Transaction, TrialReport, WireEvent, WriteEffect, WriteStatement, plan_trials_with_pauses};
 use replab::model::commands::Command;
 use replab::model::commands::admit::check_admission;
-use replab::model::work::exam::{Grade, TRIALS, Trial};
+use replab::model::work::exam::{DEFAULT_TRIAL_COUNT, Grade, TRIALS, Trial};
 use replab::pg::conversation::ProtocolTracker;
 
-/// Reads messages such as `>Qtext` of the client and `<Ctag` of the server, in pieces of this many bytes.
-fn read(messages: &str, piece: usize) -> Vec<WireEvent> {
-    let mut talk = ProtocolTracker::new(&["shop.Place_Order".to_owned()]);
+/// The notices of the exam's triggers: a statement has inserted into t, and its transaction commits.
+const WROTE: &str = "<NCRL001\0M7/1 2 t\0Dlab\0";
+const COMMITS: &str = "<NCRL002\0";
+
+/// Follows messages such as `>Qtext` of the client and `<Ctag` of the server, in pieces of this many bytes.
+/// Checks that the client gets all but the triggers' notices.
+fn follow(messages: &str, piece: usize) -> Vec<WireEvent> {
+    let (mut talk, mut forwarded, mut expected) = (ProtocolTracker::default(), Vec::new(), b"N".to_vec());
     talk.on_client_bytes(&[0, 0, 0, 8, 4, 210, 22, 47]);
-    talk.on_server_bytes(b"N");
+    talk.on_server_bytes(b"N", &mut forwarded);
     talk.on_client_bytes(&[0, 0, 0, 9, 0, 3, 0, 0, 0]);
     let mut seen = Vec::new();
-    for message in messages.split('|').map(str::as_bytes) {
+    for message in ["<ZI"].into_iter().chain(messages.split('|')).map(str::as_bytes) {
         let bytes = [&message[1..2], &(message.len() as u32 + 3).to_be_bytes(), &message[2..], &[0]].concat();
+        if message[0] == b'<' && !message.starts_with(b"<NCRL") {
+            expected.extend(&bytes);
+        }
         for part in bytes.chunks(piece) {
-            seen.extend(if message[0] == b'>' { talk.on_client_bytes(part) } else { talk.on_server_bytes(part) });
+            seen.extend(if message[0] == b'>' {
+                talk.on_client_bytes(part)
+            } else {
+                talk.on_server_bytes(part, &mut forwarded)
+            });
         }
     }
+    assert!(forwarded == expected, "{messages:.200}");
     seen.extend(talk.on_connection_closed());
-    seen.retain(|seen| !matches!(seen, WireEvent::RequestSent | WireEvent::Answered | WireEvent::InTransaction));
     seen
 }
 
 #[test]
 fn wire_parser_finds_reads_commits_and_errors_at_any_chunking() {
-    let open = ">QBEGIN|<CBEGIN|<ZT|>QINSERT INTO t VALUES (1)|<CINSERT 0 1|<ZT";
+    let open = format!(">QBEGIN|<CBEGIN|<ZT|>QSELECT buy() FROM t|{WROTE}|<CSELECT 1|<ZT");
     for (messages, text) in [
-        (">QSELECT 1|<CSELECT 1|<ZI", ""),
+        (">QSELECT 1|<NC00000\0Mhello\0|<CSELECT 1|<ZI", ""),
         (">QSELECT oid FROM pg_type|<CSELECT 1|<ZI", ""),
         (">QSELECT 'insert' FROM t FOR UPDATE|<CSELECT 1|<ZI", "read"),
-        (">Q/* app */ INSERT INTO t VALUES (1)|<CINSERT 0 1|<ZI", "row"),
-        (">QINSERT INTO t VALUES (1) ON CONFLICT DO NOTHING|<CINSERT 0 0|<ZI", "commit"),
-        (">QINSERT INTO t VALUES (1) ON CONFLICT (a) DO UPDATE SET a = 1|<CINSERT 0 1|<ZI", "commit"),
-        (">QWITH x AS (DELETE FROM t RETURNING a) SELECT a FROM x|<CSELECT 1|<ZI", "commit"),
+        (&format!(">QDO 'x'|{WROTE}|{COMMITS}|<CDO|<ZI"), "commit"),
+        (&format!(">P\0TABLE x|>B\0|>E|>S|<1|<2|{WROTE}|<s|{COMMITS}|<ZI"), "commit"),
         (">QINSERT INTO t VALUES (1)|<ESFEHLER\0C25006\0Mnur lesen\0|<ZI", "25006"),
-        (">QINSERT INTO t VALUES (1); SELECT 1/0|<CINSERT 0 1|<EC22012\0|<ZI", "22012"),
-        (">QINSERT INTO t VALUES (1)", "unknown"),
-        (">P\0BEGIN|>B\0|>E|>P\0UPDATE t SET a = 1|>B\0|>E|>S", ""),
-        (">Q-- it's a tag\nWITH x AS (DELETE FROM t RETURNING a) TABLE x|<CSELECT 1|<ZI", "commit"),
-        (">QSELECT shop.place_order(1)|<CSELECT 1|<ZI", "commit"),
-        (">QCREATE TABLE t ()|<CCREATE TABLE|<ZI", "altered"),
-        (open, ""),
-        (&format!("{open}|>QCOMMIT"), "unknown"),
-        (&format!("{open}|>QROLLBACK|<CROLLBACK|<ZI"), ""),
-        (&format!("{open}|>QCOMMIT|<EC40001\0|<ZI"), "40001"),
-        (&format!("{open}|>QROLLBACK TO s|<CROLLBACK|<ZT|>QCOMMIT|<CCOMMIT|<ZI"), "row"),
+        (&format!(">QINSERT INTO t VALUES (1); SELECT 1/0|{WROTE}|<CINSERT 0 1|<EC22012\0|<ZI"), "22012"),
+        (">QINSERT INTO t VALUES (1)", "waiting"),
+        (">P\0SELECT 1|>DS|>H|<1|<t|<T", ""),
+        (">P\0SELECT x|>DS|>H|<EC42703\0", "42703"),
+        (">QCREATE TABLE t ()|<NCRL003\0|<CCREATE TABLE|<ZI", "altered"),
+        (">QLISTEN \"a-b\"; UNLISTEN *|<CLISTEN|<CUNLISTEN|<ZI", "listen(\"a-b\") unlisten(none)"),
+        (&open, "intransaction unanswered"),
+        (&format!("{open}|>QCOMMIT|{COMMITS}|<EC57P01\0"), "intransaction 57P01 unanswered waiting"),
+        (&format!("{open}|>QROLLBACK|<CROLLBACK|<ZI"), "intransaction"),
+        (&format!("{open}|>QCOMMIT|{COMMITS}|<EC40001\0|<ZI"), "intransaction 40001"),
+        (&format!("{open}|>QCOMMIT AND CHAIN|{COMMITS}|<CCOMMIT|<ZT"), "intransaction commit"),
         (&format!(">QTABLE t|<D{}|<CSELECT 1|<ZI", "x".repeat(70_000)), "read"),
     ] {
-        let word = |seen| match seen {
-            WireEvent::Committed(writes) => if writes.inserts { "row" } else { "commit" }.to_owned(),
-            WireEvent::Read(_) => "read".to_owned(),
-            WireEvent::Unknown(_) => "unknown".to_owned(),
-            WireEvent::Error(state) => state,
-            other => format!("{other:?}").to_lowercase(),
+        let word = |seen: &WireEvent| match seen {
+            WireEvent::RequestSent | WireEvent::Answered => None,
+            WireEvent::Committed(_) => Some("commit".to_owned()),
+            WireEvent::Read(_) => Some("read".to_owned()),
+            WireEvent::Unanswered(_) => Some("unanswered".to_owned()),
+            WireEvent::Error(state, _) => Some(state.clone()),
+            other => Some(format!("{other:?}").to_lowercase()),
         };
         for piece in [1, 3, 7, 100_000] {
+            let seen = follow(messages, piece);
+            let last = seen.iter().rfind(|seen| matches!(seen, WireEvent::RequestSent | WireEvent::Answered));
+            let waiting = (last == Some(&WireEvent::RequestSent)).then(|| "waiting".to_owned());
             assert_eq!(
-                read(messages, piece).into_iter().map(word).collect::<Vec<_>>().join(" "),
+                seen.iter().filter_map(word).chain(waiting).collect::<Vec<_>>().join(" "),
                 text,
                 "{messages:.200}"
             );
         }
     }
+    assert_eq!(ProtocolTracker::default().on_client_bytes(&[0, 0, 0, 16, 4, 210, 22, 46, 0, 0, 0, 0, 0, 0, 0, 0]), []);
 }
 
 #[test]
 fn repeated_write_is_recognised_by_text_and_values() {
-    let fingerprint = |name: &str, value: &str, rest: &str| {
-        let messages =
-            format!(">P{name}\0INSERT INTO t VALUES ($1)|>B\0{name}\0\0\0\0\x01\0\0\0\x01{value}|>E|>S{rest}");
-        let [WireEvent::Committed(writes) | WireEvent::Unknown(writes)] = read(&messages, 5)[..] else {
-            panic!("{messages}")
-        };
-        writes.fingerprint
+    let hash = |name: &str, value: &str, result_formats: &str| {
+        let length: String = (value.len() as u32).to_be_bytes().map(char::from).iter().collect();
+        let bind = format!(">B\0{name}\0\0\0\0\x01{length}{value}{result_formats}");
+        let seen = follow(&format!(">P{name}\0INSERT INTO t VALUES ($1)|{bind}|>E|>S|<1|<2|{WROTE}"), 5_000);
+        let Some(WireEvent::Unanswered(transaction)) = seen.last() else { panic!("{seen:?}") };
+        transaction.statements[0].hash
     };
-    assert_eq!(fingerprint("s1", "a\0\x01\0\x01", ""), fingerprint("", "a\0\0", "|<CINSERT 0 1|<ZI"));
-    assert_ne!(fingerprint("", "a", ""), fingerprint("", "b", ""));
+    let large = "x".repeat(0x1_1000);
+    assert_eq!(hash("s1", &large, "\0\x01\0\x01"), hash("", &large, "\0\0"));
+    assert_ne!(hash("", &format!("{large}a"), ""), hash("", &format!("{large}b"), ""));
 }
 
 proptest! {
     #[test]
-    fn bytes_that_are_no_sql_give_no_commit(chunks in prop::collection::vec((any::<bool>(), prop::collection::vec(prop::sample::select(&b"\0\0\0\0\0\x04\x06\xffQPBECZ"[..]), 0..30)), 0..20)) {
+    fn arbitrary_bytes_give_no_commit(chunks in prop::collection::vec((any::<bool>(), prop::collection::vec(prop::sample::select(&b"\0\0\0\0\0\x04\x06\xffQPBECZNd"[..]), 0..30)), 0..20)) {
         let mut talk = ProtocolTracker::default();
         talk.on_client_bytes(&[0, 0, 0, 8, 0, 3, 0, 0]);
         for (up, bytes) in chunks {
-            let seen = if up { talk.on_client_bytes(&bytes) } else { talk.on_server_bytes(&bytes) };
+            let seen = if up { talk.on_client_bytes(&bytes) } else { talk.on_server_bytes(&bytes, &mut Vec::new()) };
             prop_assert!(!seen.iter().any(|seen| matches!(seen, WireEvent::Committed(_))));
         }
         prop_assert_eq!(talk.on_connection_closed(), []);
@@ -98,65 +115,63 @@ proptest! {
 }
 
 #[test]
-fn a_seed_gives_each_trial_once() {
+fn a_seed_gives_each_default_trial_once_in_its_released_order() {
     assert!(TRIALS.iter().all(|(trial, name, _)| trial.to_string() == *name));
     let plans: BTreeSet<_> = (0..20).chain(0..20).map(|seed| plan_trials_with_pauses(seed, &[])).collect();
     assert_eq!(plans.len(), 20);
     assert!(
-        plans.iter().all(|plan| plan.iter().map(|(trial, _)| trial).collect::<BTreeSet<_>>().len() == TRIALS.len())
+        plans
+            .iter()
+            .all(|plan| plan.iter().map(|(trial, _)| trial).collect::<BTreeSet<_>>().len() == DEFAULT_TRIAL_COUNT)
+    );
+    let all = plan_trials_with_pauses(1, &TRIALS.map(|(trial, ..)| trial));
+    assert_eq!(all[..DEFAULT_TRIAL_COUNT], plan_trials_with_pauses(1, &[]));
+    assert_eq!(
+        all.iter().map(|(trial, _)| trial.to_string()).collect::<Vec<_>>().join(" "),
+        "cut switchover outage restart promotion crash frozen full disconnect"
     );
 }
 
-/// p fails, and s2 is ready after 1 s. The program has 5 s. Connection 0 goes to p, and 1 to s2.
+fn commit_to(table: &str) -> WireEvent {
+    let statement = WriteStatement { tables: vec![table.to_owned()], ..WriteStatement::default() };
+    WireEvent::Committed(Transaction { statements: vec![statement], ..Transaction::default() })
+}
+
+/// p fails at 2 s, and s2 is ready at 3 s. The program has 5 s. Connection 0 goes to p, and 1 to s2.
 #[test]
-fn trial_is_evaluated_from_connection_events() {
-    let row = |fingerprint| TransactionWrites { fingerprint, inserts: true };
-    let (commit, refused) = (|n| WireEvent::Committed(row(n)), || WireEvent::Error("25006".to_owned()));
-    let harmless = WireEvent::Committed(TransactionWrites { inserts: false, ..row(7) });
-    for (seen, reads, grade, why) in [
-        (vec![(1_200, 1, commit(2))], false, Grade::Passed, "Writes succeed again."),
-        (vec![(6_100, 1, commit(2))], false, Grade::Failed, "No write succeeded within 5"),
+fn recovery_is_evaluated_from_connection_events() {
+    use Grade::{Failed, Passed};
+    let (commit, refused) = (|at| (at, 1, commit_to("t")), |at| (at, 0, WireEvent::Error("25006".to_owned(), 9)));
+    let regular = |table| [100, 700, 1_300, 1_900].map(|at| (at, 0, commit_to(table))).to_vec();
+    let listen = |at, connection, channel: &str| (at, connection, WireEvent::Listen(channel.to_owned()));
+    let read = |at, query| (at, 1, WireEvent::Read(query));
+    for (seen, grade, why) in [
+        (vec![commit(3_200)], Passed, "Writes succeed again."),
+        (vec![commit(8_100)], Failed, "No write succeeded within 5"),
+        (vec![(2_100, 0, WireEvent::RequestSent), commit(3_200)], Failed, "1 connection still waits"),
+        (vec![refused(2_500), commit(3_200)], Failed, "kept 1 connection to the old primary p"),
+        (vec![refused(500), refused(2_500), commit(3_200)], Passed, "again"),
+        (vec![refused(2_500), commit(3_200), (5_000, 0, WireEvent::Closed)], Passed, "again"),
+        (vec![refused(8_900), (8_900, 0, WireEvent::Closed)], Failed, "still sends writes"),
+        (vec![read(0, 5), commit(3_200), read(3_200, 6)], Failed, "no read"),
+        (vec![read(0, 5), commit(3_200), read(6_000, 5)], Passed, "again"),
+        ([regular("invoices"), vec![commit(3_200)]].concat(), Failed, "wrote invoices regularly"),
+        ([regular("invoices"), vec![commit(3_200), (7_000, 1, commit_to("invoices"))]].concat(), Passed, "again"),
         (
-            vec![(100, 0, WireEvent::RequestSent), (1_200, 1, commit(2))],
-            false,
-            Grade::Failed,
-            "1 connection still waits",
-        ),
-        (
-            vec![(500, 0, refused()), (1_200, 1, commit(2))],
-            false,
-            Grade::Failed,
-            "kept 1 connection to the old primary p",
-        ),
-        (
-            vec![(500, 0, refused()), (1_200, 1, commit(2)), (3_000, 0, WireEvent::Closed)],
-            false,
-            Grade::Passed,
+            [[100, 200, 300].map(|at| (at, 0, commit_to("seeds"))).to_vec(), vec![commit(3_200)]].concat(),
+            Passed,
             "again",
         ),
-        (vec![(6_900, 0, refused()), (6_900, 0, WireEvent::Closed)], false, Grade::Failed, "still sends writes"),
-        (vec![(100, 0, WireEvent::Withheld(row(7))), (1_200, 1, commit(7))], false, Grade::Failed, "inserted twice"),
-        (vec![(100, 0, WireEvent::Withheld(row(7))), (1_200, 1, harmless)], false, Grade::Passed, "sent 1 again"),
-        (vec![(100, 0, WireEvent::Unknown(row(7))), (1_200, 1, commit(7))], false, Grade::Passed, "sent 1 again"),
-        (
-            vec![(100, 0, WireEvent::Withheld(row(1))), (1_200, 1, commit(1))],
-            false,
-            Grade::Passed,
-            "writes are identical",
-        ),
-        (vec![(1_200, 1, commit(2)), (1_200, 1, WireEvent::Read(6))], true, Grade::Failed, "no read"),
-        (vec![(1_200, 1, commit(2)), (4_000, 1, WireEvent::Read(5))], true, Grade::Passed, "again"),
+        (vec![listen(0, 0, "jobs"), commit(3_200)], Failed, "LISTEN on jobs"),
+        (vec![listen(0, 0, "jobs"), commit(3_200), listen(6_000, 1, "jobs")], Passed, "again"),
+        (vec![listen(0, 0, "jobs"), (500, 0, WireEvent::Unlisten(None)), commit(3_200)], Passed, "again"),
     ] {
         let (nodes, mut evidence) = (["p", "s2"].map(|name| name.parse().unwrap()), Evidence::default());
-        evidence.record_wire_event(0, 0, &nodes[0], commit(1));
-        let heartbeat = WireEvent::Committed(TransactionWrites::default());
-        for seen in [heartbeat.clone(), heartbeat, WireEvent::Read(5)] {
-            evidence.record_wire_event(0, 1, &nodes[1], seen);
-        }
-        evidence.start_fault(0, &nodes[0], reads.then_some(&nodes[1]));
-        let report = (0..10_000).step_by(100).find_map(|now| {
-            if now == 1_000 {
-                evidence.record_cluster_writable(now, &nodes[1]);
+        let report = (0..12_000).step_by(100).find_map(|now| {
+            match now {
+                2_000 => evidence.start_fault(now, &nodes[0], Some(&nodes[1]), 5_000),
+                3_000 => evidence.record_cluster_writable(now, &nodes[1]),
+                _ => {}
             }
             for (_, number, seen) in seen.iter().filter(|(at, ..)| *at == now) {
                 evidence.record_wire_event(now, *number, &nodes[*number as usize], seen.clone());
@@ -167,6 +182,70 @@ fn trial_is_evaluated_from_connection_events() {
             report.as_ref().is_some_and(|report| report.grade == grade && report.why.contains(why)),
             "{seen:?}: {report:?}"
         );
+    }
+}
+
+/// Evaluates transactions, which `|` separates. `?` marks the one whose answer is withheld, and `!` one that was rolled back.
+///
+/// A statement is a letter for its shape, a number for its values, and its change of a table with a serial key: `a1 OLD>NEW`.
+fn evaluate(transactions: &str) -> TrialReport {
+    let (mut history, mut recorded) = (History::default(), Vec::new());
+    for (number, text) in transactions.split('|').map(str::trim).enumerate() {
+        let answer = match &text[..1] {
+            "?" => Answer::Withheld,
+            "!" => Answer::Missing,
+            _ => Answer::Acknowledged,
+        };
+        let mut transaction = Transaction { effect: WriteEffect::Insert, ..Transaction::default() };
+        for statement in text.trim_start_matches(['?', '!']).split("; ") {
+            let (name, change) = statement.split_once(' ').unwrap();
+            let (id, shape) = (format!("{number}/{name}"), u64::from(name.as_bytes()[0]));
+            let rows = |row: &str| Vec::from_iter((!row.is_empty()).then(|| format!("({row})")));
+            let (old, new) = change.split_once('>').map(|(old, new)| (rows(old), rows(new))).unwrap();
+            let operation = [Operation::Insert, Operation::Delete, Operation::Update][old.len() * (1 + new.len())];
+            let changes =
+                RowChanges { statement: id.clone(), table: "t".to_owned(), operation, old, new, generated: vec![true] };
+            recorded.extend((answer != Answer::Missing).then_some(changes));
+            let hash = shape * 1_000 + name[1..].parse::<u64>().unwrap();
+            transaction.statements.push(WriteStatement { id, hash, shape, tables: vec!["t".to_owned()] });
+        }
+        history.0.push(SentTransaction { transaction, node: "p".parse().unwrap(), answer });
+    }
+    let wanted: Vec<String> = history.statements_to_read().into_values().flatten().collect();
+    recorded.retain(|changes| wanted.contains(&changes.statement));
+    let mut report = TrialReport { grade: Grade::Passed, ..TrialReport::skipped(Trial::Crash, String::new()) };
+    history.evaluate(&recorded, &mut report);
+    report
+}
+
+#[test]
+fn commits_are_evaluated_from_their_row_changes() {
+    use Grade::{Failed, Inconclusive, Passed};
+    let at = |minute: u8| format!("\"2030-01-01 00:{minute:02}:00+00\"");
+    let (t0, t1, t30) = (at(0), at(1), at(30));
+    for (transactions, grade, why) in [
+        ("a1 >1,x | ?a2 >2,y | a2 >3,y", Failed, "inserted (2,y) into t, and the second inserted (3,y)"),
+        ("a1 >1,x | ?a2 >2,y | a2 >", Passed, "sent 1 again"),
+        ("a1 >1,x | ?a2 >2,y | a3 >3,z", Passed, "1 commit got no answer."),
+        (&format!("a1 >1,x,{t0} | ?a2 >2,y,{t0} | a3 >3,y,{t1}"), Failed, "inserted twice"),
+        ("a1 1,0>1,5 | ?a2 2,0>2,5 | a3 2,5>2,10", Failed, "updated (2,5) to (2,10)"),
+        (&format!("a1 >1,x,{t0} | ?a2 >2,y,{t0} | a2 2,y,{t0}>2,y,{t1}"), Passed, "sent 1 again"),
+        (&format!("a1 >1,x,{t0} | ?a2 >2,y,{t0} | a2 2,y,{t0}>2,y,{t30}"), Failed, "changed twice"),
+        ("d1 >; a1 >1,x | ?d2 >; a2 >2,y | d2 2,y>; a2 >3,y", Passed, "sent 1 again"),
+        ("d1 0,w>; a1 >2,x | ?d2 1,v>; a2 >3,y | d2 2,x>; a2 >4,y", Failed, "twice"),
+        ("a1 1,7>1,0; b1 1,0>1,5 | ?a2 2,7>2,0; b2 2,0>2,5 | a2 2,5>2,0; b2 2,0>2,5", Passed, "sent 1 again"),
+        ("a1 >1,x | ?a2 >2,y | a2 >; a3 >3,z", Passed, "sent 1 again"),
+        ("a1 >1,x | ?a1 >2,x | a1 >3,x", Inconclusive, "identical writes"),
+        ("a1 >1,x | a1 >2,x | ?a2 >3,y | a2 >4,y", Inconclusive, "identical writes"),
+        ("a1 >1,k1,x | ?a2 >2,k2,y | a3 >3,k3,y", Inconclusive, "a new key"),
+        ("a1 >1,\"a,b\",x | ?a2 >2,\"a,b\",y | a3 >3,\"a,b\",z", Passed, "no answer"),
+        ("a1 >1,x; b1 >2,x | !a2 >3,y | b2 >4,y", Failed, "Half a transaction"),
+        ("a1 >1,x; b1 >2,x | !a2 >3,y | a2 >4,y; b2 >5,y", Passed, ""),
+        ("a1 >1,x; b1 >2,x | !a2 >3,y | a2 >4,y | b2 >5,y", Passed, ""),
+        ("a1 >1,x; a2 >2,y | a3 >3,z; a4 >4,v; a5 >5,w | !a6 >6,u | a7 >7,s", Passed, ""),
+    ] {
+        let report = evaluate(transactions);
+        assert!(report.grade == grade && report.why.contains(why), "{transactions}: {report:?}");
     }
 }
 

@@ -68,6 +68,7 @@ pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
     };
     let (plan, schema) =
         (plan_trials_with_pauses(args.seed, &args.only), args.schema.as_deref().map(Schema::read).transpose()?);
+    let check = args.check.as_deref().map(examiner::read_check).transpose()?;
     let (planned, recover_ms) = (plan.len(), args.limits.recover.as_millis() as u64);
     let program = args.argv[0].clone();
     let (report, result) =
@@ -77,7 +78,7 @@ pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
     let cuts = plan.iter().any(|(trial, _)| *trial == Trial::Cut);
     let dir = paths::exam_outputs_dir()?;
     let output = examiner::create_output_file(&dir).wrap_err_with(|| format!("can't write to {}", dir.display()))?;
-    let options = ExamOptions { args: args.clone(), plan, schema, output: output.clone() };
+    let options = ExamOptions { args: args.clone(), plan, check, schema, output: output.clone() };
     let mut spec = LabSpec::for_program(
         topology,
         Purpose::Exam(Exam { options, report, print_results: print_results && headless }),

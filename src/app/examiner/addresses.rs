@@ -22,7 +22,7 @@ pub(super) struct ExamAddresses {
 
 impl ExamAddresses {
     /// Waits for the lab to come up, and opens the taps.
-    pub(super) async fn open(cluster: &LabHandle, functions: &[String]) -> Result<Self, String> {
+    pub(super) async fn open(cluster: &LabHandle) -> Result<Self, String> {
         let (mut variables, _) =
             variables_and_journal(Some(&cluster.lab().shared.lab)).await.map_err(|why| why.to_string())?;
         cluster
@@ -30,7 +30,7 @@ impl ExamAddresses {
                 lab.shared.stage == LabStage::Live && all_nodes(lab).all(Node::is_responding)
             })
             .await?;
-        let (lab, taps) = (cluster.lab(), Arc::new(Taps::new(functions.to_vec())));
+        let (lab, taps) = (cluster.lab(), Arc::new(Taps::default()));
         let routes: Vec<_> =
             all_nodes(&lab).map(|node| (node_variable(node.name.as_str()), node.name.clone())).collect();
         let address = |variable: &str| value_of(&variables, variable)?.parse().ok();

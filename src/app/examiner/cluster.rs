@@ -11,16 +11,22 @@ use crate::model::commands::{Command, Sql};
 use crate::model::lab::messages::Msg;
 use crate::model::work::exam::{Grade, Trial};
 use crate::model::{Lab, Node, NodeName};
+use crate::pg::Control;
 
 /// How long the lab may take to reach a state.
 const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A handle to the lab running in this process.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct LabHandle {
     pub states: watch::Receiver<Arc<Lab>>,
     pub inbox: mpsc::Sender<Msg>,
+    /// For SQL that the journal need not show.
+    pub control: Arc<ControlOfNode>,
 }
+
+/// Finds a node's control connection, or says why there is none.
+pub type ControlOfNode = dyn Fn(&NodeName) -> Result<Control, String> + Send + Sync;
 
 impl LabHandle {
     /// The state at the last tick.

@@ -19,6 +19,7 @@ use crate::model::commands::{HandoverCommand, PRIMARY_HOST};
 use crate::model::lab::messages::Msg;
 use crate::model::work::exam::{Grade, Trial};
 use crate::model::work::shop::ShopActivity;
+use crate::pg::sql::DATABASE;
 use crate::relay::tap::PRIMARY;
 
 const SCRIPT: &str = include_str!("../../../assets/exam/shop.sh");
@@ -37,7 +38,7 @@ pub async fn run_trial_and_report_grade(cluster: LabHandle, trial: Trial, connin
     let is_reset = async { drop(states.wait_for(|lab| lab.shared.exam.is_none() || lab.shared.is_resetting()).await) };
     let (grade, why) = tokio::select! {
         () = is_reset => return,
-        tried = run_trial(&cluster, trial, &conninfo) => match tried {
+        tried = run_audited_trial(&cluster, trial, &conninfo) => match tried {
             Ok(report) => (report.grade, report.why),
             Err(ExamAbort(_, why)) => (Grade::Skipped, why),
         },
@@ -45,9 +46,21 @@ pub async fn run_trial_and_report_grade(cluster: LabHandle, trial: Trial, connin
     cluster.report_grade(trial, grade, &why).await;
 }
 
+/// The learner's database has the exam's triggers only during the trial.
+async fn run_audited_trial(
+    cluster: &LabHandle,
+    trial: Trial,
+    conninfo: &[(String, String)],
+) -> Result<TrialReport, ExamAbort> {
+    cluster.install_audit(&[DATABASE]).await?;
+    let report = run_trial(cluster, trial, conninfo).await;
+    let removed = cluster.remove_audit().await;
+    report.and_then(|report| Ok(removed.map(|()| report)?))
+}
+
 async fn run_trial(cluster: &LabHandle, trial: Trial, conninfo: &[(String, String)]) -> Result<TrialReport, ExamAbort> {
     let first = cluster.lab().first_group().primary.clone();
-    let mut addresses = ExamAddresses::open(cluster, &[]).await?;
+    let mut addresses = ExamAddresses::open(cluster).await?;
     if let Some(programs) = setup::client_programs().filter(|programs| programs.path("psql").is_file()) {
         let psql = programs.environment().into_iter().chain([("PSQL", programs.path("psql").into())]);
         addresses.variables.extend(psql.map(|(name, value)| (name.to_owned(), value.to_string_lossy().into_owned())));

@@ -6,6 +6,9 @@ use tokio::time::{sleep, timeout};
 
 use super::Examiner;
 use super::cluster::{find_node, sql_command, standbys_of};
+use crate::exam::WriteEffect;
+use crate::exam::changes::RowChanges;
+use crate::exam::evidence::Evidence;
 use crate::model::basics::terms::Stream;
 use crate::model::commands::{Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction};
 use crate::model::network::links::{LinkEnd, LinkFaultKind, LinkSelector};
@@ -44,7 +47,7 @@ impl TrialRoles {
             (Trial::Frozen, Some(why), _) => return Err(format!("Nodes can't be frozen here: {why}")),
             (Trial::Cut, _, Some(why)) => return Err(format!("Links can't be cut here: {why}")),
             (Trial::Cut, ..) if !cfg!(target_os = "linux") => Err("Only Linux lets replab drop packets."),
-            (Trial::Full | Trial::Restart, ..) => Ok(&old),
+            (Trial::Full | Trial::Restart | Trial::Disconnect, ..) => Ok(&old),
             (Trial::Switchover | Trial::Promotion, ..) if last.is_none() => Err("The primary has no standby."),
             (Trial::Promotion, ..) => standby_being_read
                 .filter(|read| standbys.contains(read))
@@ -55,26 +58,61 @@ impl TrialRoles {
     }
 }
 
+/// The effect of a trial's fault.
+pub(super) struct Injected {
+    /// Whether the program has met it.
+    pub has_reached_program: bool,
+    /// Row changes that only the failed server had recorded.
+    pub saved_changes: Vec<RowChanges>,
+}
+
 impl Examiner<'_> {
+    /// Waits for the point in the program's work at which the trial's fault starts. False if it doesn't come.
+    pub(super) async fn await_fault_point(&self, trial: Trial, primary: &NodeName) -> bool {
+        let taps = &self.addresses.taps;
+        let (effect, has_transactions) = {
+            let evidence = taps.evidence();
+            (evidence.effect, evidence.has_transactions)
+        };
+        let mut traps = match trial {
+            Trial::Switchover => return true,
+            Trial::Crash | Trial::Disconnect => vec![Trap::LoseCommit(effect), Trap::LoseCommit(WriteEffect::None)],
+            Trial::Cut => vec![Trap::CutAfterCommit],
+            Trial::Restart if has_transactions => vec![Trap::HoldTransaction, Trap::HoldRequest],
+            Trial::Restart | Trial::Frozen | Trial::Outage | Trial::Promotion | Trial::Full => vec![Trap::HoldRequest],
+        };
+        traps.dedup();
+        for trap in traps {
+            taps.network.send_modify(|network| network.trap = Some((primary.clone(), trap)));
+            drop(timeout(self.limits.start, taps.network.subscribe().wait_for(|network| network.trap.is_none())).await);
+            let mut is_triggered = false;
+            taps.network.send_modify(|network| is_triggered = network.trap.take().is_none());
+            if is_triggered {
+                taps.evidence().record_trap_triggered(taps.now_ms());
+                return true;
+            }
+        }
+        false
+    }
+
     /// Injects the trial's fault. Returns when the cluster accepts writes again, also at the primary address.
-    pub(super) async fn inject_trial_fault(&self, trial: Trial, roles: &TrialRoles) -> Result<(), String> {
+    pub(super) async fn inject_trial_fault(&self, trial: Trial, roles: &TrialRoles) -> Result<Injected, String> {
         let (cluster, TrialRoles { old, new, .. }) = (self.cluster, roles);
+        let mut injected = Injected { has_reached_program: true, saved_changes: Vec::new() };
         match trial {
             Trial::Crash => {
-                let inserts = self.addresses.taps.evidence().inserts;
-                if !inserts || self.set_trap_and_await_trigger(old, Trap::LoseInsert).await.is_err() {
-                    self.set_trap_and_await_trigger(old, Trap::LoseCommit).await?;
-                }
                 if roles.is_standby {
                     cluster.wait_for_catchup(old, new).await?;
+                } else {
+                    injected.saved_changes = self.save_changes_of(old).await?;
                 }
                 self.fail_over(PowerAction::Kill.command_for(old.clone()), DETECTION_DELAY, roles).await?;
             }
+            Trial::Disconnect => self.release_held_message(),
             Trial::Frozen => {
                 self.fail_over(PowerAction::Freeze.command_for(old.clone()), DETECTION_DELAY, roles).await?;
             }
             Trial::Cut => {
-                self.set_trap_and_await_trigger(old, Trap::CutAfterCommit).await?;
                 let isolate = LinkCommand::Inject(LinkFaultKind::Cut, LinkSelector::Of(LinkEnd::Node(old.clone())));
                 self.fail_over(isolate.into(), DETECTION_DELAY, roles).await?;
             }
@@ -90,24 +128,20 @@ impl Examiner<'_> {
                 let opened = self.addresses.taps.evidence().opened;
                 sleep(self.limits.ttl).await;
                 // A program that rarely writes must not pass by luck.
-                self.wait_for_evidence(|evidence| {
-                    evidence.opened > opened || evidence.has_tried_write_since_fault(new)
-                })
-                .await;
+                let has_tried =
+                    |evidence: &Evidence| evidence.opened > opened || evidence.has_tried_write_since_fault(new);
+                self.wait_for_evidence(has_tried).await;
+                injected.has_reached_program = has_tried(&self.addresses.taps.evidence());
             }
             Trial::Full => self.exhaust_connections(old).await?,
             Trial::Restart => {
-                if self.addresses.taps.evidence().has_transactions {
-                    // If no further transaction starts, the restart interrupts single statements.
-                    drop(self.set_trap_and_await_trigger(old, Trap::HoldTransaction).await);
-                }
                 self.interrupt_service(PowerAction::Stop.command_for(old.clone()), DETECTION_DELAY).await?;
                 cluster.execute(PowerAction::Start.command_for(old.clone())).await?;
             }
         }
         cluster.wait_until("the primary to answer", |lab| find_node(lab, new).is_some_and(Node::is_responding)).await?;
         self.addresses.route_to_primary(&cluster.lab(), new);
-        Ok(())
+        Ok(injected)
     }
 
     /// Replay pauses meanwhile: the limit would reach the standbys too, and only this server is to be full.
@@ -119,6 +153,7 @@ impl Examiner<'_> {
         for statement in sql::NO_CONNECTIONS {
             self.cluster.execute(sql_command(primary, statement)).await?;
         }
+        self.release_held_message();
         sleep(FULL_DURATION).await;
         self.cluster.execute(sql_command(primary, sql::ANY_CONNECTIONS)).await?;
         for standby in &standbys {
@@ -127,19 +162,13 @@ impl Examiner<'_> {
         Ok(())
     }
 
-    /// Sets a trap, and waits until the program has triggered it.
-    async fn set_trap_and_await_trigger(&self, node: &NodeName, trap: Trap) -> Result<(), String> {
-        let network = &self.addresses.taps.network;
-        network.send_modify(|network| network.trap = Some((node.clone(), trap)));
-        let triggered =
-            timeout(self.limits.start, network.subscribe().wait_for(|network| network.trap.is_none())).await.is_ok();
-        network.send_modify(|network| network.trap = None);
-        if triggered { Ok(()) } else { Err(format!("the program has stopped writing to {node} before the fault")) }
+    fn release_held_message(&self) {
+        self.addresses.taps.network.send_modify(|network| network.holds = false);
     }
 
     async fn interrupt_service(&self, fault: Command, duration: Duration) -> Result<(), String> {
         self.cluster.execute(fault).await?;
-        self.addresses.taps.network.send_modify(|network| network.holds = false);
+        self.release_held_message();
         sleep(duration).await;
         Ok(())
     }

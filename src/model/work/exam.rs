@@ -20,10 +20,11 @@ pub enum Trial {
     Full,
     Promotion,
     Restart,
+    Disconnect,
 }
 
 /// Each trial with its name and what happens, in the order of [`Trial`].
-pub const TRIALS: [(Trial, &str, &str); 8] = [
+pub const TRIALS: [(Trial, &str, &str); 9] = [
     (Trial::Crash, "crash", "the primary crashes before it has answered a commit"),
     (Trial::Frozen, "frozen", "the primary freezes, and stays frozen after the failover"),
     (Trial::Switchover, "switchover", "the old primary continues as a standby"),
@@ -32,7 +33,11 @@ pub const TRIALS: [(Trial, &str, &str); 8] = [
     (Trial::Full, "full", "the server has no free connection"),
     (Trial::Promotion, "promotion", "the standby that the application reads from is promoted"),
     (Trial::Restart, "restart", "the primary restarts during a transaction"),
+    (Trial::Disconnect, "disconnect", "a connection breaks before the answer to a commit; the server stays up"),
 ];
+
+/// So many of [`TRIALS`] run by default. The others run only when they are named.
+pub const DEFAULT_TRIAL_COUNT: usize = 8;
 
 impl Trial {
     /// What happens, in a few words.

@@ -1,0 +1,149 @@
+//! Evaluates a trial from the database: the audit table with the program's row changes, and the user's `--check`.
+
+use std::io::Read as _;
+use std::path::Path;
+
+use super::cluster::{LabHandle, find_node};
+use super::{ExamAbort, Examiner};
+use crate::cli::{UsageError, exit};
+use crate::exam::TrialReport;
+use crate::exam::changes::RowChanges;
+use crate::exam::commits::History;
+use crate::model::basics::text::count_with_noun;
+use crate::model::{Node, NodeName};
+use crate::pg::audit::Audit;
+use crate::pg::{Privileges, QueryLimits, ServerMessage, sql};
+use crate::scenario::regular_file;
+
+/// How many rows of each query of `--check` are shown.
+const SHOWN_ROWS: usize = 10;
+
+/// Reads the file of `--check`.
+pub fn read_check(path: &Path) -> Result<String, UsageError> {
+    let mut text = String::new();
+    match regular_file::open(path).and_then(|mut file| file.read_to_string(&mut text)) {
+        Ok(_) => Ok(text.trim_start_matches('\u{feff}').to_owned()),
+        Err(why) => Err(UsageError(format!("can't read {}: {why}", path.display()))),
+    }
+}
+
+impl LabHandle {
+    fn audit<'a>(&self, node: &NodeName, database: &'a str) -> Result<Audit<'a>, String> {
+        Ok(Audit { server: (self.control)(node)?, database })
+    }
+
+    fn primaries(&self) -> Vec<NodeName> {
+        self.lab().groups.iter().filter_map(|group| group.primary.clone()).collect()
+    }
+
+    /// Starts to record the row changes in these databases, on every primary.
+    pub(super) async fn install_audit(&self, databases: &[&str]) -> Result<(), String> {
+        for primary in self.primaries() {
+            for database in databases {
+                let installed = self.audit(&primary, database)?.install().await;
+                installed.map_err(|why| format!("can't create the exam's triggers on {primary}: {why}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the audit table and its triggers from the lab's database.
+    pub(super) async fn remove_audit(&self) -> Result<(), String> {
+        for primary in self.primaries() {
+            let removed = self.audit(&primary, sql::DATABASE)?.remove().await;
+            removed.map_err(|why| format!("can't remove the exam's triggers on {primary}: {why}"))?;
+        }
+        Ok(())
+    }
+
+    async fn read_changes(&self, node: &NodeName, history: &History) -> Result<Vec<RowChanges>, String> {
+        let mut changes = Vec::new();
+        for (database, statements) in history.statements_to_read() {
+            let read = self.audit(node, &database)?.read_changes(&statements).await;
+            changes.extend(read.map_err(|why| format!("{node}: {why}"))?);
+        }
+        Ok(changes)
+    }
+
+    /// Runs the user's queries in a read-only transaction. Returns the first rows as text, and how many there are; None if the server didn't answer.
+    pub(super) async fn run_check(
+        &self,
+        primary: &NodeName,
+        check: &str,
+    ) -> Result<Option<(Vec<String>, u64)>, ExamAbort> {
+        let limits = QueryLimits { rows: SHOWN_ROWS, value: 200, ..QueryLimits::default() };
+        let (server, text) = ((self.control)(primary)?, sql::read_only(check));
+        let Ok(response) = server.run_sql_text(Privileges::Owner, &text, limits).await else { return Ok(None) };
+        let (mut shown, mut count, mut has_query) = (Vec::new(), 0, false);
+        for message in response.messages {
+            match message {
+                ServerMessage::Rows { columns, rows, more } => {
+                    let pair = |(column, value): (&String, &Option<String>)| {
+                        format!("{column} = {}", value.as_deref().unwrap_or("NULL"))
+                    };
+                    shown.extend(
+                        rows.iter().map(|row| columns.iter().zip(row).map(pair).collect::<Vec<_>>().join(", ")),
+                    );
+                    count += rows.len() as u64 + more;
+                    has_query = true;
+                }
+                // Class 57 has the statement timeout, and a server's shutdown.
+                ServerMessage::Error(error) if error.code.starts_with("57") => return Ok(None),
+                ServerMessage::Error(error) => {
+                    return Err(ExamAbort(exit::USAGE, format!("the SQL of --check failed: {error}")));
+                }
+                ServerMessage::Tag(_) | ServerMessage::Notice(_) => {}
+            }
+        }
+        if !has_query && !response.unfinished {
+            let why = "the file of --check has no query. Write a SELECT that returns the rows which must not exist.";
+            return Err(ExamAbort(exit::USAGE, why.to_owned()));
+        }
+        Ok((count > 0 || !response.unfinished).then_some((shown, count)))
+    }
+}
+
+impl Examiner<'_> {
+    /// For a primary that another group's primary replaces: its subscribers get its rows, but not its audit table.
+    pub(super) async fn save_changes_of(&self, primary: &NodeName) -> Result<Vec<RowChanges>, String> {
+        self.cluster.audit(primary, sql::DATABASE)?.wait_for_subscribers().await.map_err(|why| why.to_string())?;
+        let history = self.addresses.taps.evidence().history.clone();
+        self.cluster.read_changes(primary, &history).await
+    }
+
+    /// Adds what the data shows to the report of a finished trial. `changes` are those that were saved before the fault.
+    pub(super) async fn evaluate_data(
+        &self,
+        (old, new): (&NodeName, &NodeName),
+        mut changes: Vec<RowChanges>,
+        report: &mut TrialReport,
+    ) -> Result<(), ExamAbort> {
+        let history = self.addresses.taps.evidence().finish_trial();
+        let lab = self.cluster.lab();
+        let is_serving =
+            |node: &NodeName| node == new || (node != old && find_node(&lab, node).is_some_and(Node::is_responding));
+        let read = async {
+            for primary in self.cluster.primaries().into_iter().filter(is_serving) {
+                changes.extend(self.cluster.read_changes(&primary, &history).await?);
+            }
+            Ok::<_, String>(changes)
+        };
+        match read.await {
+            Ok(changes) => history.evaluate(&changes, report),
+            Err(why) => report.mark_inconclusive(&format!("The committed changes could not be read from {why}."), ""),
+        }
+        let Some(check) = self.check else { return Ok(()) };
+        match self.cluster.run_check(new, check).await? {
+            None => report.mark_inconclusive(&format!("The SQL of --check did not finish on {new}."), ""),
+            Some((_, 0)) => report.add_to_pass("--check returned no rows."),
+            Some((rows, count)) => {
+                report.mark_failed(
+                    &format!("--check returned {} on {new}:\n{}", count_with_noun(count, "row"), rows.join("\n")),
+                    "",
+                );
+                report.metrics.check_rows = rows;
+            }
+        }
+        Ok(())
+    }
+}

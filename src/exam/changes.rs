@@ -1,0 +1,137 @@
+//! The row changes that the database has recorded, and the net effect of a transaction's changes.
+
+use std::collections::HashMap;
+
+use jiff::civil::DateTime;
+
+use crate::model::escape_control_chars;
+
+/// A statement's changes of one table are complete up to this many rows.
+pub const MAX_RECORDED_ROWS: usize = 10_000;
+/// A timestamp that moves less than this was refreshed. One that moves further, such as the end of a subscription, was changed.
+const REFRESH_SECONDS: i64 = 600;
+/// How many characters of a value are shown.
+const SHOWN_CHARS: usize = 40;
+
+/// What a statement did to a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    Insert,
+    Update,
+    Delete,
+    Truncate,
+}
+
+/// The committed changes of one table by one statement. Rows are in PostgreSQL's text form, such as `(7,"green tea")`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RowChanges {
+    /// The [`WriteStatement::id`](super::WriteStatement::id) of the client's statement.
+    pub statement: String,
+    pub table: String,
+    pub operation: Operation,
+    /// The deleted rows, or the updated ones before the update.
+    pub old: Vec<String>,
+    /// The inserted rows, or the updated ones in the order of `old`.
+    pub new: Vec<String>,
+    /// For each column, whether the server computes its default: a serial key, for example.
+    pub generated: Vec<bool>,
+}
+
+impl RowChanges {
+    pub(super) fn is_incomplete(&self) -> bool {
+        self.old.len().max(self.new.len()) > MAX_RECORDED_ROWS
+    }
+}
+
+/// One row before and after a whole transaction. None: it didn't exist.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NetChange<'a> {
+    pub table: &'a str,
+    pub before: Option<&'a str>,
+    pub after: Option<&'a str>,
+    generated: &'a [bool],
+}
+
+/// The rows that differ after these changes, other than by a refreshed timestamp.
+pub(super) fn net_changes<'a>(changes: &[&'a RowChanges]) -> Vec<NetChange<'a>> {
+    let mut rows: Vec<NetChange<'a>> = Vec::new();
+    let mut by_value: HashMap<(&str, &str), Vec<usize>> = HashMap::new();
+    for RowChanges { table, old, new, generated, .. } in changes.iter().copied() {
+        let mut written = Vec::new();
+        for number in 0..old.len().max(new.len()) {
+            let (before, after) = (old.get(number).map(String::as_str), new.get(number).map(String::as_str));
+            let earlier = before.and_then(|row| by_value.get_mut(&(table.as_str(), row))?.pop());
+            let index = earlier.unwrap_or_else(|| {
+                rows.push(NetChange { table, before, after, generated });
+                rows.len() - 1
+            });
+            rows[index].after = after;
+            written.extend(after.map(|row| (row, index)));
+        }
+        for (row, index) in written {
+            by_value.entry((table.as_str(), row)).or_default().push(index);
+        }
+    }
+    rows.retain(|row| match (row.before, row.after) {
+        (Some(before), Some(after)) => values(before).zip(values(after)).any(|(old, new)| !is_unchanged(old, new)),
+        (before, after) => before != after,
+    });
+    rows
+}
+
+impl NetChange<'_> {
+    /// For each column, what a repetition of this change would have in common with it. That excludes a new row's generated values and timestamps.
+    /// Of an updated number it is the difference.
+    pub(super) fn repeatable_values(&self) -> Vec<String> {
+        let updated = |(old, new): (&str, &str)| match (old.parse::<f64>(), new.parse::<f64>()) {
+            _ if timestamp(new).is_some() => String::new(),
+            (Ok(from), Ok(to)) if old != new => format!("{:+.6}", to - from),
+            _ => new.to_owned(),
+        };
+        let inserted = |(column, value): (usize, &str)| {
+            let is_new_each_time = self.generated.get(column) == Some(&true) || timestamp(value).is_some();
+            if is_new_each_time { String::new() } else { value.to_owned() }
+        };
+        match (self.before, self.after) {
+            (Some(before), Some(after)) => values(before).zip(values(after)).map(updated).collect(),
+            (None, Some(after)) => values(after).enumerate().map(inserted).collect(),
+            (before, None) => before.into_iter().map(str::to_owned).collect(),
+        }
+    }
+
+    /// For a report, such as `inserted (7,tea) into orders`.
+    pub(super) fn describe(&self) -> String {
+        let shorten = |value: &str| match value.char_indices().nth(SHOWN_CHARS) {
+            Some((end, _)) => format!("{}…", &value[..end]),
+            None => value.to_owned(),
+        };
+        let show = |row: &str| format!("({})", values(row).map(shorten).collect::<Vec<_>>().join(","));
+        let table = self.table;
+        escape_control_chars(&match (self.before.map(show), self.after.map(show)) {
+            (Some(before), Some(after)) => format!("updated {before} to {after} in {table}"),
+            (None, after) => format!("inserted {} into {table}", after.unwrap_or_default()),
+            (Some(before), None) => format!("deleted {before} from {table}"),
+        })
+    }
+}
+
+/// The values of a row, still quoted (manual, "Composite Type Input and Output Syntax").
+fn values(row: &str) -> impl Iterator<Item = &str> {
+    let mut is_quoted = false;
+    let inside = row.strip_prefix('(').and_then(|row| row.strip_suffix(')')).unwrap_or(row);
+    inside.split(move |c| {
+        is_quoted ^= c == '"';
+        c == ',' && !is_quoted
+    })
+}
+
+fn timestamp(value: &str) -> Option<DateTime> {
+    const LONGEST: usize = "2000-01-01T00:00:00.000000000+00:00".len();
+    let value = value.trim_matches('"');
+    value.get(.."2000-01-01 00:00:00".len()).filter(|_| value.len() <= LONGEST)?.parse().ok()
+}
+
+fn is_unchanged(old: &str, new: &str) -> bool {
+    let is_refreshed = |(old, new): (DateTime, DateTime)| new.duration_since(old).as_secs().abs() < REFRESH_SECONDS;
+    old == new || timestamp(old).zip(timestamp(new)).is_some_and(is_refreshed)
+}

@@ -1,0 +1,341 @@
+//! Evaluates what a program committed during a trial: the wire says which transactions it sent, and the database what they changed.
+//!
+//! A later transaction repeats an unanswered one if they share a statement or a row change of a kind that the program otherwise never repeats.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use super::changes::{NetChange, Operation, RowChanges, net_changes};
+use super::{Transaction, TrialReport, hash};
+use crate::model::NodeName;
+use crate::model::basics::text::{count_with_noun, joined};
+
+/// The rows of so many transactions before an unanswered one are compared with it, and of so many after it on each server.
+const COMPARED_TRANSACTIONS: usize = 100;
+
+const USE_A_KEY: &str = "Give each write a key that the client chooses once, store it in the same transaction, and retry with ON CONFLICT DO NOTHING.";
+const USE_CHECK: &str = "Write a value that identifies each operation, or state the invariant with --check.";
+
+/// What the program learned about a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// It was told that the transaction committed.
+    Acknowledged,
+    /// The exam dropped that answer.
+    Withheld,
+    /// The connection ended first.
+    Missing,
+}
+
+/// A transaction that wrote, as seen on the wire.
+#[derive(Clone, Debug)]
+pub struct SentTransaction {
+    pub transaction: Transaction,
+    pub node: NodeName,
+    pub answer: Answer,
+}
+
+/// The program's transactions before and during one trial, in order.
+#[derive(Clone, Debug, Default)]
+pub struct History(pub Vec<SentTransaction>);
+
+impl History {
+    /// The IDs of the statements whose changes [`Self::evaluate`] needs, by database.
+    pub fn statements_to_read(&self) -> BTreeMap<String, Vec<String>> {
+        let (mut wanted, features) = (BTreeSet::new(), self.statement_features());
+        for (index, sent) in self.unanswered() {
+            let tables: HashSet<&str> = sent.transaction.tables().collect();
+            let is_related = |other: &usize| self.0[*other].transaction.tables().any(|table| tables.contains(table));
+            wanted.insert(index);
+            wanted.extend((0..index).rev().filter(is_related).take(COMPARED_TRANSACTIONS));
+            let later = (index + 1..self.0.len()).filter(is_related);
+            for is_same_node in [true, false] {
+                let on_node = later.clone().filter(|other| (self.0[*other].node == sent.node) == is_same_node);
+                wanted.extend(on_node.take(COMPARED_TRANSACTIONS));
+            }
+            wanted.extend(self.find_repetition(index, &features));
+            wanted.extend(self.find_remainder(index));
+        }
+        let mut statements: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for transaction in wanted.into_iter().map(|index| &self.0[index].transaction) {
+            let ids = transaction.statements.iter().map(|statement| statement.id.clone());
+            statements.entry(transaction.database.clone()).or_default().extend(ids);
+        }
+        statements
+    }
+
+    /// Adds duplicated writes and partial transactions to the report. `recorded` has the committed changes of [`Self::statements_to_read`].
+    pub fn evaluate(&self, recorded: &[RowChanges], report: &mut TrialReport) {
+        let data = Committed::new(self, recorded);
+        let (mut repeated, mut is_countable) = (0, true);
+        for (index, sent) in self.unanswered() {
+            let is_withheld = sent.answer == Answer::Withheld;
+            if data.changes[index].is_empty() {
+                if is_withheld {
+                    let why = "The commit that got no answer is not on the primary, so a retry could not duplicate it.";
+                    report.mark_inconclusive(
+                        why,
+                        "Unlogged tables lose their rows in a failover: run the trial `disconnect`.",
+                    );
+                }
+                data.evaluate_interruption(index, report);
+                continue;
+            }
+            report.metrics.unknown_commits += 1;
+            match data.evaluate_retry(index) {
+                Retry::None => {}
+                Retry::Harmless => repeated += 1,
+                Retry::Duplicate(how) => {
+                    repeated += 1;
+                    report.metrics.duplicated_commits += 1;
+                    if report.metrics.duplicated_commits == 1 {
+                        let why = format!(
+                            "A commit got no answer, and the program sent it again. Both were committed: {how}"
+                        );
+                        report.mark_failed(&why, USE_A_KEY);
+                    }
+                }
+                Retry::Unknown(why) => {
+                    is_countable = false;
+                    // Other trials interrupt a commit only by chance, which must not vary their result.
+                    if is_withheld {
+                        report.mark_inconclusive(&format!("A commit got no answer. {why}"), USE_CHECK);
+                    }
+                }
+            }
+        }
+        report.metrics.sent_again = is_countable.then_some(repeated);
+        let unknown = count_with_noun(report.metrics.unknown_commits as u64, "commit");
+        match repeated {
+            _ if report.metrics.unknown_commits == 0 => {}
+            0 => report.add_to_pass(&format!("{unknown} got no answer.")),
+            _ => report.add_to_pass(&format!(
+                "{unknown} got no answer. The program sent {repeated} again, with no further effect."
+            )),
+        }
+    }
+
+    fn unanswered(&self) -> impl Iterator<Item = (usize, &SentTransaction)> {
+        self.0.iter().enumerate().filter(|(_, sent)| sent.answer != Answer::Acknowledged)
+    }
+
+    fn acknowledged(&self) -> impl Iterator<Item = (usize, &Transaction)> + Clone {
+        let all = self.0.iter().enumerate().filter(|(_, sent)| sent.answer == Answer::Acknowledged);
+        all.map(|(index, sent)| (index, &sent.transaction))
+    }
+
+    fn statement_features(&self) -> Vec<Vec<Feature>> {
+        let features = |sent: &SentTransaction| {
+            sent.transaction.statements.iter().map(|one| Feature { kind: one.shape, value: one.hash }).collect()
+        };
+        self.0.iter().map(features).collect()
+    }
+
+    /// The first later transaction that has the first identifying feature of the one at `index`. `features` has those of each transaction.
+    ///
+    /// A feature identifies a transaction if its kind occurred before, and no two acknowledged transactions share a value of that kind.
+    fn find_repetition(&self, index: usize, features: &[Vec<Feature>]) -> Option<usize> {
+        self.holders_of_identifying_features(index, features).into_iter().next()?
+    }
+
+    /// For each identifying feature of the transaction at `index`, the later transaction that has it too.
+    fn holders_of_identifying_features(&self, index: usize, features: &[Vec<Feature>]) -> Vec<Option<usize>> {
+        let (mut holders, mut known, mut routine) = (HashMap::new(), HashSet::new(), HashSet::new());
+        for (other, _) in self.acknowledged() {
+            for feature in &features[other] {
+                if *holders.entry(feature).or_insert(other) != other {
+                    routine.insert(feature.kind);
+                }
+                known.extend((other < index).then_some(feature.kind));
+            }
+        }
+        let own =
+            features[index].iter().filter(|feature| known.contains(&feature.kind) && !routine.contains(&feature.kind));
+        own.map(|feature| holders.get(feature).copied())
+            .filter(|holder| holder.is_none_or(|other| other > index))
+            .collect()
+    }
+
+    /// A later transaction that has only later statements of the interrupted one at `index`, whose first statement was never sent again.
+    ///
+    /// The earlier transactions that started with the same statement show how it would have continued. They must all agree.
+    fn find_remainder(&self, index: usize) -> Option<usize> {
+        let shapes = |transaction: &Transaction| Vec::from_iter(transaction.statements.iter().map(|one| one.shape));
+        let first = self.0[index].transaction.statements.first()?;
+        let earlier = self.acknowledged().filter(|(other, _)| *other < index);
+        let later = self.acknowledged().filter(|(other, _)| *other > index);
+        let usual: HashSet<Vec<u64>> = earlier.clone().map(|(_, transaction)| shapes(transaction)).collect();
+        let has_first = |transaction: &Transaction| transaction.statements.iter().any(|one| one.hash == first.hash);
+        let is_routine = earlier.clone().any(|(_, transaction)| has_first(transaction));
+        let is_unusual = |transaction: &Transaction| !usual.contains(&shapes(transaction));
+        if later.clone().any(|(_, transaction)| has_first(transaction) && (!is_routine || is_unusual(transaction))) {
+            return None;
+        }
+        let whole: Vec<&Vec<u64>> = usual.iter().filter(|whole| whole.first() == Some(&first.shape)).collect();
+        let is_remainder = |transaction: &Transaction| {
+            let part = shapes(transaction);
+            let is_plausible = whole.len() == 1 || part.first() != Some(&first.shape);
+            is_plausible && whole.iter().any(|whole| whole[1..].windows(part.len().max(1)).any(|window| window == part))
+        };
+        later
+            .filter(|(_, transaction)| is_unusual(transaction))
+            .find(|(_, transaction)| is_remainder(transaction))
+            .map(|(other, _)| other)
+    }
+}
+
+/// Something by which a repetition may be recognised, as two hashes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Feature {
+    kind: u64,
+    value: u64,
+}
+
+/// What followed a commit that got no answer.
+enum Retry {
+    None,
+    Harmless,
+    /// With what the two commits did.
+    Duplicate(String),
+    /// With what couldn't be seen.
+    Unknown(String),
+}
+
+/// A history with what the database has of it. Each list has an entry for each transaction.
+struct Committed<'a> {
+    history: &'a History,
+    /// Empty if the transaction is not committed, or wasn't read.
+    changes: Vec<Vec<&'a RowChanges>>,
+    net: Vec<Vec<NetChange<'a>>>,
+    statements: Vec<Vec<Feature>>,
+    /// One feature for each changed row.
+    rows: Vec<Vec<Feature>>,
+}
+
+impl<'a> Committed<'a> {
+    fn new(history: &'a History, recorded: &'a [RowChanges]) -> Self {
+        let mut by_statement: HashMap<&str, Vec<&RowChanges>> = HashMap::new();
+        for changes in recorded {
+            by_statement.entry(&changes.statement).or_default().push(changes);
+        }
+        let changes_of = |sent: &SentTransaction| -> Vec<&RowChanges> {
+            sent.transaction
+                .statements
+                .iter()
+                .filter_map(|one| by_statement.get(one.id.as_str()))
+                .flatten()
+                .copied()
+                .collect()
+        };
+        let changes: Vec<_> = history.0.iter().map(changes_of).collect();
+        let net: Vec<_> = changes.iter().map(|changes| net_changes(changes)).collect();
+        let feature = |row: &NetChange| {
+            let kind = hash((row.table, row.before.is_some(), row.after.is_some()));
+            Feature { kind, value: hash(row.repeatable_values()) }
+        };
+        let rows = net.iter().map(|rows| rows.iter().map(feature).collect()).collect();
+        Self { history, changes, net, statements: history.statement_features(), rows }
+    }
+
+    fn evaluate_retry(&self, index: usize) -> Retry {
+        let history = self.history;
+        let repetition =
+            [&self.statements, &self.rows].into_iter().find_map(|features| history.find_repetition(index, features));
+        if let Some(repetition) = repetition {
+            return self.evaluate_repetition(index, repetition);
+        }
+        let Some(original) = self.net[index].first() else { return Retry::None };
+        let is_identical = |other: usize| {
+            self.rows[other] == self.rows[index]
+                || (self.statements[other] == self.statements[index] && !self.net[other].is_empty())
+        };
+        if history.acknowledged().any(|(other, _)| other > index && is_identical(other)) {
+            let why = format!(
+                "It {}. The program makes identical writes anyway, so a retry can't be recognised.",
+                original.describe()
+            );
+            return Retry::Unknown(why);
+        }
+        let columns: Vec<Vec<Feature>> =
+            self.net.iter().map(|rows| rows.iter().flat_map(column_features).collect()).collect();
+        let similar = history.holders_of_identifying_features(index, &columns).into_iter().flatten().next();
+        match similar.and_then(|other| self.changed_again(index, other)) {
+            Some(row) => Retry::Unknown(format!(
+                "It {}. A later one {}, with a value that the program otherwise never repeats: that may be a retry with a new key.",
+                original.describe(),
+                row.describe()
+            )),
+            None => Retry::None,
+        }
+    }
+
+    fn evaluate_repetition(&self, index: usize, repetition: usize) -> Retry {
+        let changes = &self.changes[repetition];
+        if changes.is_empty() {
+            return Retry::Unknown("The program sent it again, but that commit is not on the primary.".to_owned());
+        }
+        let again = self.changed_again(index, repetition);
+        let deletes = changes.iter().any(|one| one.operation == Operation::Delete);
+        if changes.iter().any(|one| one.is_incomplete()) && (again.is_none() || deletes) {
+            return Retry::Unknown(
+                "The program sent it again, and it changed too many rows to compare them all.".to_owned(),
+            );
+        }
+        let Some(again) = again else { return Retry::Harmless };
+        let first = self.net[index].iter().find(|row| row.table == again.table);
+        let twice =
+            if again.before.is_none() { "the same row was inserted twice" } else { "the data was changed twice" };
+        let first = first.map(NetChange::describe).unwrap_or_default();
+        Retry::Duplicate(format!("{twice}. The first {first}, and the second {}.", again.describe()))
+    }
+
+    /// A row that the repetition changed in a table that the original had changed. Replacing the original's rows changes nothing.
+    fn changed_again(&self, index: usize, repetition: usize) -> Option<&NetChange<'a>> {
+        let mut tables: HashSet<&str> = self.net[index].iter().map(|row| row.table).collect();
+        for truncated in self.changes[repetition].iter().filter(|one| one.operation == Operation::Truncate) {
+            tables.remove(truncated.table.as_str());
+        }
+        let written: HashSet<_> = self.net[index].iter().map(|row| (row.table, row.after)).collect();
+        let is_undone = |row: &NetChange| row.after.is_none() && written.contains(&(row.table, row.before));
+        let mut replaced: HashMap<&str, usize> = HashMap::new();
+        for row in self.net[repetition].iter().filter(|row| is_undone(row)) {
+            *replaced.entry(row.table).or_default() += 1;
+        }
+        // A larger batch has new writes too.
+        let is_batch = self.statements[repetition].len() > self.statements[index].len();
+        let original: HashSet<&Feature> = self.rows[index].iter().collect();
+        let mut rows = self.net[repetition].iter().zip(&self.rows[repetition]);
+        let found = rows.find(|(row, feature)| {
+            if let Some(count) = replaced.get_mut(row.table).filter(|count| **count > 0 && row.before.is_none()) {
+                *count -= 1;
+                return false;
+            }
+            tables.contains(row.table) && !is_undone(row) && (!is_batch || original.contains(feature))
+        });
+        found.map(|(row, _)| row)
+    }
+
+    /// Fails the trial if the rest of the uncommitted transaction at `index` was committed without its start.
+    fn evaluate_interruption(&self, index: usize, report: &mut TrialReport) {
+        let Some(row) = self.history.find_remainder(index).and_then(|remainder| self.net[remainder].first()) else {
+            return;
+        };
+        report.metrics.partial_transactions += 1;
+        if report.metrics.partial_transactions == 1 {
+            let tables: BTreeSet<&str> = self.history.0[index].transaction.tables().collect();
+            let why = format!(
+                "Half a transaction was committed. Its first write, to {}, was rolled back when the connection ended. \
+                 The program sent only the rest, which {}.",
+                joined(tables, ", "),
+                row.describe()
+            );
+            report.mark_failed(&why, "After a lost connection, retry the whole transaction from BEGIN.");
+        }
+    }
+}
+
+/// One feature for each value of an inserted row.
+fn column_features(row: &NetChange) -> Vec<Feature> {
+    let values = if row.before.is_none() { row.repeatable_values() } else { Vec::new() };
+    let features = values.iter().enumerate().filter(|(_, value)| !value.is_empty());
+    features.map(|(column, value)| Feature { kind: hash((row.table, column)), value: hash(value) }).collect()
+}

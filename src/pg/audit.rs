@@ -1,0 +1,74 @@
+//! Installs, reads and removes the audit table of an exam, whose SQL is in [`sql::audit`](super::sql::audit).
+
+use std::time::Duration;
+
+use super::connect::PgConnection;
+use super::control::{Control, ControlError};
+use super::sql::{self, audit};
+use crate::exam::changes::{Operation, RowChanges};
+
+/// The time for logging in and running one request.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The audit table in one database of one server.
+#[derive(Debug)]
+pub struct Audit<'a> {
+    /// The server's control connection, for its address and password.
+    pub server: Control,
+    pub database: &'a str,
+}
+
+impl Audit<'_> {
+    /// Starts to record the changes of all tables. Earlier records are dropped.
+    pub async fn install(&self) -> Result<(), ControlError> {
+        self.execute(&audit::install()).await
+    }
+
+    /// Leaves the database as it was before [`Self::install`].
+    pub async fn remove(&self) -> Result<(), ControlError> {
+        self.execute(audit::REMOVE).await
+    }
+
+    /// Waits until the server's subscribers have its changes, for 10 s at most.
+    pub async fn wait_for_subscribers(&self) -> Result<(), ControlError> {
+        self.execute(audit::WAIT_FOR_SUBSCRIBERS).await
+    }
+
+    /// What the statements with these IDs have committed on this server, in order.
+    pub async fn read_changes(&self, statements: &[String]) -> Result<Vec<RowChanges>, ControlError> {
+        let read = |row: &tokio_postgres::Row| {
+            let operation = match row.try_get(2)? {
+                "INSERT" => Operation::Insert,
+                "UPDATE" => Operation::Update,
+                "DELETE" => Operation::Delete,
+                _ => Operation::Truncate,
+            };
+            Ok::<_, ControlError>(RowChanges {
+                statement: row.try_get(0)?,
+                table: row.try_get(1)?,
+                operation,
+                old: row.try_get(3)?,
+                new: row.try_get(4)?,
+                generated: row.try_get(5)?,
+            })
+        };
+        let work =
+            async { self.connect().await?.query(audit::CHANGES, &[&statements]).await?.iter().map(read).collect() };
+        tokio::time::timeout(TIMEOUT, work).await.unwrap_or(Err(ControlError::Timeout(TIMEOUT)))
+    }
+
+    async fn execute(&self, statements: &str) -> Result<(), ControlError> {
+        let work = async { Ok(self.connect().await?.batch_execute(statements).await?) };
+        tokio::time::timeout(TIMEOUT, work).await.unwrap_or(Err(ControlError::Timeout(TIMEOUT)))
+    }
+
+    async fn connect(&self) -> Result<PgConnection, ControlError> {
+        let (address, passwords) = (self.server.address(), self.server.passwords());
+        // The one that worked last comes first.
+        let password = passwords.first().ok_or(ControlError::Malformed("no password to log in with".to_owned()))?;
+        let client = PgConnection::open(address, (sql::CONTROL_ROLE, password), self.database, "replab exam").await;
+        let client = client.map_err(|why| ControlError::from_connect_error(address, why))?;
+        client.batch_execute(sql::SESSION).await?;
+        Ok(client)
+    }
+}

@@ -1,0 +1,201 @@
+//! `replab exam` with programs whose result only the data shows. Where it can, each program notes what plain SQL says.
+
+use replab::exam::{ExamReport, TrialReport};
+use replab::model::work::exam::Grade;
+
+use super::exam::{exam, read};
+use crate::support::env::{Backend, TestEnv};
+
+const PSQL: &str = r#"q() { psql -XqAt -v ON_ERROR_STOP=1 "$@"; }"#;
+const ORDERS: &str = "CREATE TABLE orders (id serial PRIMARY KEY, ref int)";
+const COUNT_ORDERS: &str = "SELECT count(*) FROM orders WHERE ref = $n";
+
+/// Runs `write` for each `$n`, and repeats it until it succeeds. After a repetition the file `count` gets the result of that query.
+fn retrying(setup: &str, write: &str, count: &str) -> String {
+    format!(
+        r#"{PSQL}; q -c "{setup}"; write() {{ {write}; }}
+        n=0; while n=$((n + 1)); do
+            if ! write; then until write; do sleep 0.2; done; q -c "{count}" >count; fi
+            sleep 0.1
+        done"#
+    )
+}
+
+fn only_trial(mut report: ExamReport) -> TrialReport {
+    assert_eq!(report.trials.len(), 1, "{report:?}");
+    report.trials.remove(0)
+}
+
+fn assert_duplicated(env: &TestEnv, options: &str, script: &str) {
+    let trial = only_trial(exam(env, options, script, 1));
+    assert_eq!((trial.metrics.duplicated_commits, read(env, "count").trim()), (1, "2"), "{script}: {trial:?}");
+    std::fs::remove_file(env.path().join("count")).unwrap();
+}
+
+fn assert_half_a_transaction_fails(env: &TestEnv) {
+    let script = format!(
+        r#"{PSQL}; q -c "CREATE TABLE moves (n int, amount int)"
+        n=0; while n=$((n + 1)); do
+            second="INSERT INTO moves VALUES ($n, 5)"
+            if ! q -c BEGIN -c "INSERT INTO moves VALUES ($n, -5)" -c '\echo started' -c "SELECT pg_sleep(0.2)" -c "$second" -c COMMIT >out &&
+                grep -q started out; then
+                until q -c BEGIN -c "$second" -c COMMIT; do sleep 0.2; done
+            fi
+        done"#
+    );
+    std::fs::write(env.path().join("check.sql"), "SELECT sum(amount) FROM moves HAVING sum(amount) <> 0 -- balanced")
+        .unwrap();
+    let trial = only_trial(exam(env, "--only restart --check check.sql", &script, 1));
+    assert_eq!(trial.metrics.partial_transactions, 1, "{trial:?}");
+    assert_eq!(trial.metrics.check_rows, ["sum = 5"]);
+}
+
+fn assert_order_with_a_line_is_duplicated(env: &TestEnv) {
+    let setup = format!("{ORDERS}; CREATE TABLE lines (order_id int REFERENCES orders, item text)");
+    let write = r#"printf '%s\n' "BEGIN;" "INSERT INTO orders (ref) VALUES ($n) RETURNING id \\gset" "INSERT INTO lines VALUES (:id, 'tea');" "COMMIT;" | q"#;
+    assert_duplicated(env, "--only crash", &retrying(&setup, write, COUNT_ORDERS));
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn half_a_transaction_fails_and_check_shows_its_row() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    assert_half_a_transaction_fails(&env);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn duplicates_and_half_transactions_are_found_in_containers() {
+    let Some(env) = TestEnv::on(Backend::Docker(18)) else { return };
+    assert_half_a_transaction_fails(&env);
+    assert_order_with_a_line_is_duplicated(&env);
+    let script = retrying("", r#"q -c "INSERT INTO loose VALUES ($n)""#, "SELECT count(*) FROM loose WHERE n = $n");
+    assert_duplicated(&env, "--masters 2 --only crash", &script);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn repetition_fails_whatever_statement_carries_it() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    assert_order_with_a_line_is_duplicated(&env);
+    let setup = format!(
+        "{ORDERS}; CREATE PROCEDURE place(r int) LANGUAGE sql AS 'INSERT INTO orders (ref) VALUES (r)';
+         CREATE FUNCTION placed(r int) RETURNS int LANGUAGE sql AS 'INSERT INTO orders (ref) VALUES (r) RETURNING id'"
+    );
+    for statement in [
+        "WITH o AS (INSERT INTO orders (ref) VALUES ($n) RETURNING id) SELECT id FROM o",
+        "CALL place($n)",
+        "SELECT placed($n)",
+    ] {
+        assert_duplicated(&env, "--only crash", &retrying(&setup, &format!(r#"q -c "{statement}""#), COUNT_ORDERS));
+    }
+    let increment = retrying(
+        "CREATE TABLE accounts AS SELECT g AS id, 0 AS paid FROM generate_series(1, 5000) g",
+        r#"q -c "UPDATE accounts SET paid = paid + 1 WHERE id = $n""#,
+        "SELECT paid FROM accounts WHERE id = $n",
+    );
+    assert_duplicated(&env, "--only crash", &increment);
+    let own_database = format!(
+        "psql -Xc 'CREATE DATABASE shop'; export PGDATABASE=shop; {}",
+        retrying(ORDERS, r#"q -c "INSERT INTO orders (ref) VALUES ($n)""#, COUNT_ORDERS)
+    );
+    assert_duplicated(&env, "--only crash", &own_database);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn replacing_a_row_again_passes() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let write =
+        r#"q -c BEGIN -c "DELETE FROM orders WHERE ref = $n" -c "INSERT INTO orders (ref) VALUES ($n)" -c COMMIT"#;
+    std::fs::write(env.path().join("check.sql"), "SELECT ref FROM orders GROUP BY ref HAVING count(*) > 1;\n").unwrap();
+    let trial =
+        only_trial(exam(&env, "--only crash --strict --check check.sql", &retrying(ORDERS, write, COUNT_ORDERS), 0));
+    assert_eq!((trial.metrics.sent_again, read(&env, "count").trim()), (Some(1), "1"), "{trial:?}");
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn a_live_writer_does_not_cover_for_a_dead_writer_or_listener() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let live = r#"n=0; while n=$((n + 1)); do psql -Xqc "INSERT INTO keyed VALUES ($n) ON CONFLICT DO NOTHING"; sleep 0.1; done"#;
+    let writer = r#"n=0; while n=$((n + 1)); echo "INSERT INTO loose VALUES ($n);"; do sleep 0.1; done | psql -Xq"#;
+    let listener = r#"{ echo "LISTEN jobs;"; while echo "SELECT 1;"; do sleep 0.2; done; } | psql -Xq >/dev/null"#;
+    let run = |other: &str, code| {
+        only_trial(exam(&env, "--only restart --recover 5s", &format!("{other} & {live}"), code)).metrics
+    };
+    assert_eq!(run(&format!("({writer})"), 1).stalled_tables, ["loose"]);
+    assert_eq!(run(listener, 1).lost_channels, ["jobs"]);
+    run(&format!("while :; do {listener}; sleep 0.2; done"), 0);
+}
+
+/// The cancel request waits in the background, as that of pgx does. A write to the standby fails before the fault, too.
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn cancel_requests_and_usual_errors_do_not_count() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let cancel = r"exec 3<>/dev/tcp/$PGHOST/$PGPORT; printf '\0\0\0\20\4\322\26\56\0\0\0\0\0\0\0\0' >&3; touch cancelled; read -t 60 <&3";
+    std::fs::write(env.path().join("cancel.bash"), cancel).unwrap();
+    let script = r#"while echo 'DELETE FROM loose;'; do sleep 0.2; done | psql -Xq "postgresql://$REPLAB_NODE_S1/lab" &
+        n=0; while n=$((n + 1)); do
+            timeout --foreground -s KILL 0.8 psql -Xqc "INSERT INTO keyed VALUES ($n) ON CONFLICT DO NOTHING" || bash cancel.bash &
+            sleep 0.1
+        done"#;
+    let trial = only_trial(exam(&env, "--only frozen --recover 10s --strict", script, 0));
+    assert!(env.path().join("cancelled").exists() && trial.metrics.errors.contains_key("25006"), "{trial:?}");
+}
+
+/// As lib/pq does. In the other trials the server is still down at that moment.
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn disconnect_catches_a_driver_that_repeats_at_once() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let script = format!(
+        r#"{PSQL}; write() {{ q -c "INSERT INTO loose VALUES ($n)"; }}
+        n=0; while n=$((n + 1)); do write || {{ write; q -c "SELECT count(*) FROM loose WHERE n = $n" >count; }}; sleep 0.1; done"#
+    );
+    assert_duplicated(&env, "--only disconnect", &script);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn what_cannot_be_seen_is_inconclusive_and_fails_only_with_strict() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let identical = "while :; do psql -Xqc 'INSERT INTO loose VALUES (1)'; sleep 0.1; done";
+    for (strict, code, element) in
+        [("", 0, "<skipped message=\"inconclusive"), ("--strict", 1, "<failure message=\"inconclusive")]
+    {
+        let trial = only_trial(exam(&env, &format!("--only disconnect --report exam.xml {strict}"), identical, code));
+        assert_eq!((trial.grade, trial.metrics.sent_again), (Grade::Inconclusive, None), "{trial:?}");
+        assert!(read(&env, "exam.xml").contains(element));
+    }
+    let unlogged = retrying(
+        &ORDERS.replace("TABLE", "UNLOGGED TABLE"),
+        r#"q -c "INSERT INTO orders (ref) VALUES ($n)""#,
+        COUNT_ORDERS,
+    );
+    assert_eq!(only_trial(exam(&env, "--only crash", &unlogged, 0)).grade, Grade::Inconclusive);
+    assert_eq!(read(&env, "count").trim(), "1");
+    // It sleeps from the moment at which it can no longer write to p.
+    let sleeper = r#"for n in $(seq 1000); do
+            psql -Xq "postgresql://$REPLAB_NODE_P/lab" -c "INSERT INTO keyed VALUES ($n)" || break; sleep 0.1
+        done
+        sleep 20; while :; do psql -Xqc 'INSERT INTO keyed VALUES (0) ON CONFLICT DO NOTHING'; sleep 0.1; done"#;
+    assert_eq!(only_trial(exam(&env, "--only switchover --ttl 1s --start 6s", sleeper, 0)).grade, Grade::Inconclusive);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn unusable_check_is_a_usage_error_before_the_first_fault() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let script = "while :; do psql -Xqc 'INSERT INTO loose VALUES (1)'; sleep 0.1; done";
+    for (check, text) in
+        [("TABLE absent", "42P01"), ("DELETE FROM loose RETURNING n", "25006"), ("-- nothing", "no query")]
+    {
+        std::fs::write(env.path().join("check.sql"), check).unwrap();
+        let report = exam(&env, "--check check.sql", script, 2);
+        assert!(report.trials.is_empty() && report.error.as_ref().unwrap().contains(text), "{report:?}");
+    }
+    let missing = env.replab(&["exam", "--check", "absent.sql"]).current_dir(env.path()).args(["--", "true"]).output();
+    assert_eq!(missing.unwrap().status.code(), Some(2));
+}
