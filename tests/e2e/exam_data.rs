@@ -134,11 +134,11 @@ fn a_live_writer_does_not_cover_for_a_dead_writer_or_listener() {
 #[ignore = "long: the extended suite runs it"]
 fn cancel_requests_and_usual_errors_do_not_count() {
     let Some(env) = TestEnv::on(Backend::Process) else { return };
-    let cancel = r"exec 3<>/dev/tcp/$PGHOST/$PGPORT; printf '\0\0\0\20\4\322\26\56\0\0\0\0\0\0\0\0' >&3; touch cancelled; read -t 60 <&3";
+    let cancel = r"exec 3<>/dev/tcp/${REPLAB_NODE_P/://}; printf '\0\0\0\20\4\322\26\56\0\0\0\0\0\0\0\0' >&3; touch cancelled; read -t 60 <&3";
     std::fs::write(env.path().join("cancel.bash"), cancel).unwrap();
     let script = r#"while echo 'DELETE FROM loose;'; do sleep 0.2; done | psql -Xq "postgresql://$REPLAB_NODE_S1/lab" &
         n=0; while n=$((n + 1)); do
-            timeout --foreground -s KILL 0.8 psql -Xqc "INSERT INTO keyed VALUES ($n) ON CONFLICT DO NOTHING" || bash cancel.bash &
+            timeout --foreground -s KILL 2 psql -Xqc "INSERT INTO keyed VALUES ($n) ON CONFLICT DO NOTHING" || { bash cancel.bash & }
             sleep 0.1
         done"#;
     let trial = only_trial(exam(&env, "--only frozen --recover 10s --strict", script, 0));
