@@ -62,7 +62,7 @@ pub use theme::{ColourMode, Glyphs, Shade, Theme};
 pub use view::{Panel, View};
 
 /// The columns and rows of a page's picture on a phone: 390 pixels give its letters 13 pixels.
-pub const NARROW_PAGE: (u16, u16) = (46, 21);
+pub const NARROW_PAGE: (u16, u16) = (46, 22);
 
 /// Draws a lab.
 pub fn render(frame: &mut Frame, lab: &Lab, view: &View) {

@@ -8,6 +8,7 @@ use color_eyre::eyre::Result;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
+use crate::model::lab::messages::Msg;
 use crate::model::{Lab, Stamp, update};
 use crate::recording::{self, RecordingIndex};
 use crate::report::markup::Markup;
@@ -63,7 +64,8 @@ pub(super) fn render_player_fragment(
 ) -> Result<(Markup, Lab)> {
     let frame_ms = FRAME_MS.max(index.last_message_at().0 / 1_000 / MAX_FRAMES);
     let mut capture = FrameCapture::new(index, size, shades, frame_ms);
-    let mut lab = Lab::default();
+    // The second is one message behind.
+    let (mut lab, mut before) = (Lab::default(), Lab::default());
     let mut tick = Stamp(0);
     for (at, msg) in recording::messages(&bytes[..index.valid_len]) {
         while tick <= at {
@@ -71,13 +73,24 @@ pub(super) fn render_player_fragment(
             capture.capture_frame_unless_paused(&lab);
             tick = Stamp(tick.0 + frame_ms * 1_000);
         }
-        update(&mut lab, at, msg);
-        capture.handle_lab_change(&lab);
+        update(&mut lab, at, msg.clone());
+        capture.handle_lab_change(&lab, || as_seen_by_a_reader(before.clone(), at, msg.clone()));
+        update(&mut before, at, msg);
     }
     let (stops, animation) = capture.finish(&lab);
     let animation = compress_to_base64(&animation.to_string())?;
     let player = html::recording_player_markup(&stops, lab.shared.lesson(), host, &animation);
     Ok((player, lab))
+}
+
+/// The lab after a message, had the lesson waited at its next text. Without a reader, the action after that text starts at once, and may
+/// be the answer to a question or the solution of a task.
+fn as_seen_by_a_reader(mut lab: Lab, at: Stamp, msg: Msg) -> Lab {
+    if let Some(script) = &mut lab.shared.script {
+        script.interactive = true;
+    }
+    update(&mut lab, at, msg);
+    lab
 }
 
 /// The sentence that says how to play the shipped lesson after this one, in markdown.

@@ -9,7 +9,7 @@ use crate::recording::keyframes::RecordingSource;
 use crate::recording::{RecordingIndex, RecordingPlayer};
 use crate::ui::past::{NORMAL_SPEED, SPEEDS, position_per_mille};
 use crate::ui::view::{Medium, Past};
-use crate::ui::{self, ColourMode, Shade, View};
+use crate::ui::{self, ColourMode, Panel, Shade, View};
 
 /// The playback position and speed in a recording.
 #[derive(Debug)]
@@ -109,7 +109,9 @@ pub fn playback_status_at(index: &RecordingIndex, at: Stamp, playing: bool, spee
 
 /// A view for exported frames, independent of this terminal's colours.
 pub(super) fn export_view(medium: Medium, size: (u16, u16), shade: Shade) -> View {
-    View { medium, size, ..View::new(ColourMode::Full, shade) }
+    // A page has no panel for the lesson, so that no frame is marked as focused.
+    let focus = if medium == Medium::Page { Panel::Lesson } else { Panel::Cluster };
+    View { medium, size, focus, ..View::new(ColourMode::Full, shade) }
 }
 
 /// Renders a recorded lab with the replay clock, so that it can't be mistaken for a running lab.

@@ -12,7 +12,7 @@ use crate::model::lessons::script::Script;
 use crate::model::network::links::{LinkFault, LinkFaultKind};
 use crate::model::{Fault, LabStage, Model, Node};
 use crate::ui::class::ClassStatus;
-use crate::ui::layout::ScreenLayout;
+use crate::ui::layout::{MIN_SIZE, ScreenLayout};
 use crate::ui::lesson::text::without_answer;
 use crate::ui::theme::Theme;
 use crate::ui::view::{Medium, Panel, View};
@@ -115,7 +115,10 @@ pub(super) fn draw_status(buf: &mut Buffer, screen: &ScreenLayout, model: Model,
         return;
     }
     let available = width.saturating_sub(prose::width_of(&spans));
-    spans.extend(message.filter(|message| message.fits(available)).map(|message| message.clipped(available)));
+    let is_legible = |message: &StatusMessage| {
+        message.fits(available) && (area.width >= MIN_SIZE.0 || prose::width(&message.text) <= available)
+    };
+    spans.extend(message.filter(is_legible).map(|message| message.clipped(available)));
     widgets::line(buf, area, spans);
 }
 
@@ -243,7 +246,12 @@ fn lab_state_spans(model: Model, view: &View, width: usize) -> Vec<Span<'static>
         spans.extend([badge(&prose::clip(&text, width.saturating_sub(4)), theme.badge_bad), Span::raw(" ")]);
     }
     let left = width.saturating_sub(prose::width_of(&spans));
-    spans.extend(fault_badges(model, theme, width * 6 / 10, left));
+    // A phone's line has space for the faults only.
+    let is_narrow = width < usize::from(MIN_SIZE.0);
+    spans.extend(fault_badges(model, theme, if is_narrow { width } else { width * 6 / 10 }, left));
+    if is_narrow {
+        return spans;
+    }
     if model.shared.stage == LabStage::Live {
         // Without the heartbeat PostgreSQL's own delays show: the screen must say so.
         let (word, style) = if model.heartbeat { ("heartbeat  ", theme.dim) } else { ("heartbeat off  ", theme.warn) };

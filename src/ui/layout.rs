@@ -50,7 +50,7 @@ impl ScreenLayout {
 /// Divides the screen.
 pub(super) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayout {
     let line = |y| top_rows(skip_top_rows(area, y), 1);
-    let status = Rect { height: if area.height >= 24 { 2 } else { 1 }, ..line(1) };
+    let status = Rect { height: if area.height >= 24 && area.width >= MIN_SIZE.0 { 2 } else { 1 }, ..line(1) };
     let lines = 2 + status.height + u16::from(view.past.is_some());
     let body = top_rows(skip_top_rows(area, 1 + status.height), area.height.saturating_sub(lines));
     let (large, body) = split_rows(body, if view.large { large_text::needed_height(body, model, view) } else { 0 });

@@ -354,11 +354,9 @@ impl View {
     /// Copies the selected group, node and panel from another view. A page has no panel for the lesson, and never a shell.
     pub fn copy_focus_from(&mut self, other: &Self) {
         (self.group, self.node, self.recent) = (other.group, other.node.clone(), other.recent.clone());
-        (self.focus, self.zoom) = if matches!(other.focus, Panel::Lesson | Panel::Shell) {
-            (Panel::Cluster, false)
-        } else {
-            (other.focus, other.zoom)
-        };
+        let is_chosen =
+            !matches!(other.focus, Panel::Lesson | Panel::Shell) && (other.zoom || other.focus != Panel::Cluster);
+        (self.focus, self.zoom) = if is_chosen { (other.focus, other.zoom) } else { (Panel::Lesson, false) };
     }
 
     /// Keeps the timelines of the latest state, before an earlier one is shown.
@@ -426,13 +424,14 @@ impl View {
         if let Some(group) = pointed.or_else(shown).filter(|group| *group != self.group) {
             (self.group, self.node) = (group, None);
         }
-        if !marked.is_empty() {
-            self.recent.clear();
+        if marked.is_empty() {
+            return;
         }
+        self.recent.clear();
         let mut parts = marked.iter().filter_map(Panel::for_highlight);
         let has_own_pane = matches!(self.focus, Panel::Cluster | Panel::Lesson | Panel::Shell);
-        if let Some(part) = parts.next().filter(|_| !has_own_pane && !parts.any(|part| part == self.focus)) {
-            self.focus_on(part);
+        if !has_own_pane && !parts.clone().any(|part| part == self.focus) {
+            self.focus = parts.next().filter(|_| self.zoom).unwrap_or(Panel::Cluster);
         }
     }
 

@@ -7,17 +7,19 @@ use serde_json::{Value, json};
 
 use crate::app::playhead::{export_view, view_of_recording};
 use crate::model::lessons::script::{Script, Step, StepProgress};
-use crate::model::{Lab, LabStage, Stamp};
+use crate::model::{Lab, LabStage, OpId, Stamp};
 use crate::recording::RecordingIndex;
 use crate::ui::animation::Animation;
 use crate::ui::lesson::words::{LessonText, current_lesson_text};
 use crate::ui::view::Medium;
-use crate::ui::{self, Shade};
+use crate::ui::{self, Panel, Shade, View};
 
 /// How long after a text appears its frame is captured, so that the screen has caught up with the servers.
 const CAPTURE_DELAY_MS: u64 = 1_000;
 /// The shortest time for which an event of a lesson is shown before the next one.
 const EVENT_MS: u64 = 900;
+/// How long each arrow of a traced commit is shown with its sentence.
+const ARROW_MS: u64 = 1_500;
 /// At most so many events between two texts are slowed down, so that a long preparation doesn't become longer still.
 const SLOWED_EVENTS: usize = 8;
 
@@ -43,6 +45,8 @@ pub(super) struct FrameCapture<'a> {
     /// The frame of the last event since the last text, and how many events were slowed down since that text.
     last_event: Option<usize>,
     slowed_events: usize,
+    /// The last trace that was shown arrow by arrow.
+    last_trace: Option<OpId>,
     /// How many steps of the lesson and entries of the journal were seen.
     steps_seen: usize,
     entries_seen: usize,
@@ -67,6 +71,7 @@ impl<'a> FrameCapture<'a> {
             slowed,
             last_event,
             slowed_events,
+            last_trace: None,
             steps_seen,
             entries_seen,
             reading,
@@ -74,8 +79,13 @@ impl<'a> FrameCapture<'a> {
     }
 
     fn capture_frame(&mut self, lab: &Lab) {
+        self.capture_view(lab, |_| {});
+    }
+
+    fn capture_view(&mut self, lab: &Lab, adjust: impl Fn(&mut View)) {
         let picture = |shade| {
-            let view = view_of_recording(self.index, lab, true, export_view(Medium::Page, self.size, shade));
+            let mut view = view_of_recording(self.index, lab, true, export_view(Medium::Page, self.size, shade));
+            adjust(&mut view);
             ui::render_page_frame(lab, &view)
         };
         self.frames.push(self.encoder.add_frame_and_diff(&picture(self.shades[0]), || picture(self.shades[1])));
@@ -86,13 +96,13 @@ impl<'a> FrameCapture<'a> {
         match &mut self.reading {
             Some((_, since, seen)) if lab.shared.now.ms_since(*since) <= CAPTURE_DELAY_MS => *seen = lab.clone(),
             Some(_) => {}
-            None if lab.shared.script.as_ref().is_some_and(is_idle) => {}
+            None if lab.shared.script.as_ref().is_some_and(|script| is_idle(script) || is_tracing(lab)) => {}
             None => self.capture_frame(lab),
         }
     }
 
-    /// Handles the changes that a message made.
-    pub fn handle_lab_change(&mut self, lab: &Lab) {
+    /// Handles the changes that a message made. `at_next_text` gives the lab before the actions that follow a text which was passed.
+    pub fn handle_lab_change(&mut self, lab: &Lab, at_next_text: impl Fn() -> Lab) {
         let Some(script) = &lab.shared.script else { return self.assign_marks_to_next_frame(lab.shared.now) };
         let reads = matches!(script.progress, StepProgress::Reading(_) | StepProgress::Asking(_));
         if let Some((step, _, seen)) = self.reading.take_if(|(step, ..)| !reads || *step != script.at) {
@@ -114,17 +124,42 @@ impl<'a> FrameCapture<'a> {
         if is_event || starts_reading || !texts.is_empty() {
             self.prolong_last_event();
         }
+        let early = texts.first().map(|first| (*first, at_next_text()));
+        let early = early.filter(|(first, lab)| lab.shared.script.as_ref().is_some_and(|script| script.at >= *first));
+        if self.reading.is_none() && !script.is_fast_forwarding() {
+            self.step_through_new_trace(early.as_ref().map_or(lab, |(_, lab)| lab));
+        }
         self.assign_marks_to_next_frame(lab.shared.now);
         for step in texts {
-            self.add_pause_point(step, lab);
+            let early = early.as_ref().filter(|(first, _)| script.steps[*first..step].iter().all(Step::is_text));
+            self.add_pause_point(step, early.map_or(lab, |(_, lab)| lab));
         }
         if starts_reading {
             self.reading = Some((script.at, lab.shared.now, lab.clone()));
             self.steps_seen += 1;
         }
-        if is_event && self.slowed_events < SLOWED_EVENTS {
+        if is_event && self.slowed_events < SLOWED_EVENTS && !is_tracing(lab) {
             self.last_event = Some(self.frames.len());
             self.capture_frame(lab);
+        }
+    }
+
+    /// A traced commit takes milliseconds. Once it is known, its arrows appear one by one.
+    fn step_through_new_trace(&mut self, lab: &Lab) {
+        let Some(trace) = lab.shared.traces.last().filter(|_| !is_tracing(lab)) else { return };
+        if self.last_trace.replace(trace.op) == Some(trace.op) {
+            return;
+        }
+        self.prolong_last_event();
+        let first = self.frames.len();
+        for arrow in 1..=trace.events.len() {
+            let end = self.frames.len() + (ARROW_MS / self.frame_ms).max(1) as usize;
+            self.capture_view(lab, |view| {
+                view.focus = Panel::Trace;
+                view.scroll.insert(Panel::Trace, arrow);
+            });
+            self.frames.resize(end, json!([]));
+            self.slowed.push((first, end - 1));
         }
     }
 
@@ -180,4 +215,8 @@ impl<'a> FrameCapture<'a> {
 /// Whether the lab only waits for the learner. A page skips that time.
 fn is_idle(script: &Script) -> bool {
     script.is_over() || matches!(script.progress, StepProgress::AwaitingLearner(_))
+}
+
+fn is_tracing(lab: &Lab) -> bool {
+    lab.shared.traces.last().is_some_and(|trace| lab.shared.ops.contains_key(&trace.op))
 }

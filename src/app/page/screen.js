@@ -80,7 +80,7 @@ const fit = (container, { cols, rows }) => {
   probe.remove();
   const sizeByWidth = container.parentElement.clientWidth / (cols * cellWidth);
   // The heading above and the controls below stay visible. A phone scrolls instead, so that the letters stay legible.
-  const reservedHeight = container.offsetTop + $("act").offsetHeight + $("player").offsetHeight + 32;
+  const reservedHeight = container.getBoundingClientRect().top + scrollY + $("act").offsetHeight + $("player").offsetHeight + 32;
   const sizeByHeight = Math.max(innerHeight - reservedHeight, innerHeight * 0.6) / (rows * LINE);
   const size = Math.floor(Math.min(sizeByWidth, phone.matches ? 16 : Math.max(sizeByHeight, 11)) * 20) / 20;
   container.style.fontSize = size + "px";
