@@ -55,7 +55,11 @@ impl LessonPage {
         let full_height = lines.len().max(2) + 1 + foot.len();
         let has_rule = squeeze_text(&mut lines, usize::from(inner.height).saturating_sub(foot.len()));
         let tall = (foot.len() as u16 + u16::from(has_rule)).min(inner.height.saturating_sub(2));
-        let text = Rect { height: inner.height - tall, ..inner };
+        let mut text = Rect { height: inner.height - tall, ..inner };
+        // The choices stand right below their question.
+        if text::current_question(script).is_some() {
+            text.height = text.height.min(lines.len().max(2) as u16);
+        }
         let height = usize::from(text.height);
         // A hint is below the text: the end is shown.
         let hinted = script.hints > 0 && script.reread.is_none();

@@ -37,17 +37,22 @@ fn highlight_hides_nothing() {
         // A message may lie elsewhere where something is marked.
         model.shared.journal = Journal::default();
         for spots in [&["s1"][..], &["p", "s2"], &["cluster"], &["replication"]] {
-            for size in SIZES {
+            // On the smallest screen a highlighted panel takes the place of the cluster's drawing.
+            for size in SIZES.into_iter().filter(|size| spots != ["replication"] || size.0 > 60) {
                 let [plain, marked] =
                     [&[][..], spots].map(|at| picture(&reads(model.clone(), "Look.", at), &view(), size));
-                let lost = plain.chars().zip(marked.chars()).any(|(old, new)| old.is_alphanumeric() && old != new);
+                // A highlighted panel has no tabs, and its legend moves to where they were.
+                let is_frame =
+                    |line: &str| spots == ["replication"] && line.contains(['╭', '╰']) && !line.contains('│');
+                let mut rows = plain.lines().zip(marked.lines()).filter(|(old, _)| !is_frame(old));
+                let lost = rows.any(|(old, new)| {
+                    old.chars().zip(new.chars()).any(|(old, new)| old.is_alphanumeric() && old != new)
+                });
                 // Of a table that continues, the marked node's row comes first.
                 let lost = lost && !plain.contains("▼ ");
                 assert!(!lost, "{size:?} {spots:?}\n{plain}\n{marked}");
-                // On the smallest screen the lesson replaces the table.
-                let is_there = spots != ["replication"] || size.0 > 60;
                 let signs = ['║', '▶', '◀'];
-                assert!(!is_there || marked.matches(signs).count() > plain.matches(signs).count(), "{marked}");
+                assert!(marked.matches(signs).count() > plain.matches(signs).count(), "{marked}");
             }
         }
     }
@@ -96,7 +101,7 @@ fn long_table_starts_with_highlighted_rows() {
         let long = format!("{words}{}", "\n\nAnd so on.".repeat(4));
         let drawn = picture(&reads(models::live(12, ""), &long, at), &view(), (80, 24));
         let right: String =
-            drawn.lines().skip(3).filter_map(|line| line.split_once("┃│")).map(|(_, row)| row).collect();
+            drawn.lines().skip(3).filter_map(|line| line.split_once("││")).map(|(_, row)| row).collect();
         assert!(right.contains("▼ ") && right.contains(" more"), "{drawn}");
         right
     };
@@ -134,7 +139,7 @@ fn screen_shows_the_highlighted_group() {
         view.sync_with_lesson(lab);
         let group = lab.group_at(view.group).group_name.clone().unwrap();
         let drawn = picture(lab, &view, (160, 45));
-        assert!(drawn.contains(&format!("Writes of {group}")), "{drawn}");
+        assert!(drawn.contains(&format!("replab · group {group}")), "{drawn}");
         group
     };
     assert_eq!(shown(&lab.model, ""), name("b"));

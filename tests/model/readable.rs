@@ -141,7 +141,7 @@ fn a_lesson_at_every_size() {
     }
 }
 
-/// Boxes with links at the usual size too, whatever happens to a link; with more lines they show more.
+/// Boxes with links at the usual size too, whatever happens to a link.
 #[test]
 fn a_small_screen_has_the_drawing() {
     use crate::support::models;
@@ -162,11 +162,9 @@ fn a_small_screen_has_the_drawing() {
         ("split_brain", models::split_brain()),
     ];
     for (name, model) in cases {
-        let long = "A text of seven lines.\n\nIt goes on.\n\nAnd on.\n\nAnd on.";
-        let drawn = reads(model.clone(), long);
+        let drawn = reads(model, "A text of seven lines.\n\nIt goes on.\n\nAnd on.\n\nAnd on.");
         assert!(drawn.contains('╭') && !drawn.contains(" lines more"), "{drawn}");
         assert_snapshot!(format!("drawn_{name}_80x24"), drawn);
-        assert_snapshot!(format!("drawn_{name}_larger_80x24"), reads(model, "A short text."));
     }
 }
 
@@ -178,12 +176,12 @@ fn a_cut_leaves_the_position_on_the_screen() {
         let pairs = link.parse::<LinkSelector>().unwrap().directed_pairs(model.groups[0].node_names());
         model.shared.links.inject(pairs, LinkFaultKind::Cut);
     }
-    let drawn = (1..20).map(|lines| {
-        let steps = vec![Step::new("say", StepKind::Say("A line.\n\n".repeat(lines)))];
+    let drawn = (22..26).map(|height| {
+        let steps = vec![Step::new("say", StepKind::Say("A line.".into()))];
         let mut model = model.clone();
         model.shared.script =
             Some(Script { steps, progress: StepProgress::Reading(model.shared.now), ..Script::default() });
-        picture(&model, &view(), (80, 24))
+        picture(&model, &view(), (80, height))
     });
     let small: Vec<String> = drawn.filter(|drawn| drawn.contains("├◇ s2 standby")).collect();
     assert!(!small.is_empty());

@@ -11,6 +11,7 @@ use replab::model::{Lab, Stamp, update};
 use replab::recording::messages;
 use replab::runtime::versions::major_of;
 use replab::scenario::{self, Edition, SHIPPED};
+use replab::ui::{Panel, View};
 
 type Messages = Vec<(Stamp, Msg)>;
 
@@ -106,9 +107,10 @@ fn words(text: &str) -> BTreeSet<String> {
 }
 
 /// Words of a right answer that mean something else on the screen.
-const HARMLESS: [(&str, &str, &str); 4] = [
+const HARMLESS: [(&str, &str, &str); 5] = [
     ("03-read-replicas", "clients", "how many there are"),
     ("11-any-tolerates-a-slow-node", "half", "the list of waiting commits has those of half a second"),
+    ("18-a-report-freezes-writes", "commits", "the title of a panel"),
     ("32-chatty-protocols", "insert", "a row of the comparison"),
     ("", "answers gives hint", "the keys for any question"),
 ];
@@ -141,7 +143,9 @@ fn find_spoilers(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
             let seen: BTreeSet<String> = words(&drawn).difference(blank).cloned().collect();
             let text: Vec<&String> = seen.intersection(&telling).collect();
             // The lesson's metrics begin with this sign.
-            if !text.is_empty() || drawn.contains("│  ◆ ") {
+            if !text.is_empty()
+                || ["\n  ◆ ", "\n  ✖ "].iter().any(|sign| drawn.split("─ text ").last().unwrap().contains(sign))
+            {
                 found.push(format!("{name}, step {}: {right:?} is revealed by {text:?}\n{drawn}", at + 1));
             }
         }
@@ -155,7 +159,8 @@ fn lack_sql(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
     let mut found = Vec::new();
     for (at, lab) in texts.iter().filter(|(_, lab)| runs_sql(lab)) {
         let drawn = picture(lab, &view(), (80, 24));
-        let lines = drawn.lines().filter(|line| line.starts_with("│  ") && line.contains("→ ")).count();
+        let text = drawn.lines().skip_while(|line| !line.contains("─ text "));
+        let lines = text.filter(|line| line.starts_with("  ") && line.contains("→ ")).count();
         if !(1..=3).contains(&lines) || ["line more", "lines more"].iter().any(|more| drawn.contains(more)) {
             found.push(format!("{name}, step {}: {lines} answers\n{drawn}", at + 1));
         }
@@ -190,7 +195,7 @@ fn the_journal_hides_what_was_done_for_a_question() {
     let mut lab = crate::lesson::Lab::live(&steps, true);
     lab.key(Playback::Next);
     let shown = |lab: &crate::lesson::Lab| {
-        let drawn = picture(&lab.model, &view(), (160, 45));
+        let drawn = picture(&lab.model, &View { focus: Panel::Journal, ..view() }, (160, 45));
         ["clients 2", "clients 3"].map(|action| drawn.contains(action))
     };
     assert_eq!(shown(&lab), [true, false]);

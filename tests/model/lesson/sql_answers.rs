@@ -37,7 +37,7 @@ fn compared_values_are_side_by_side() {
     let drawn = picture(&lab.model, &view(), (80, 24));
     for line in [
         "SELECT value FROM items → p: changed by b   s1: changed by a",
-        "s1: CREATE TABLE notes (text text)  ",
+        "s1: CREATE TABLE notes (text text)\n",
         "  → SQLSTATE 25006: cannot execute CREATE TABLE in a read-only transaction",
     ] {
         assert!(drawn.contains(line), "{line}\n{drawn}");

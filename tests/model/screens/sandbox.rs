@@ -287,7 +287,7 @@ fn latency_labels_are_the_same_factor_apart() {
     view.focus_on(Panel::Latency);
     for height in 24..60 {
         let drawn = picture(&models::frozen(), &view, (100, height));
-        let label = |line: &str| Some(line.strip_prefix('┃')?.split_once('┤')?.0.trim().to_owned());
+        let label = |line: &str| Some(line.strip_prefix('│')?.split_once('┤')?.0.trim().to_owned());
         let at: Vec<usize> =
             drawn.lines().filter_map(label).filter_map(|l| LABELS.iter().position(|x| *x == l)).collect();
         assert!(at.len() > 1 && at.windows(2).all(|pair| pair[1] - pair[0] == at[1] - at[0]), "{drawn}");
