@@ -267,7 +267,7 @@ impl<R: Runtime> LabSession<R> {
             Effect::Exam(trial, conninfo) => {
                 drop(tokio::spawn(shop::run_trial_and_report_grade(self.lab_handle(), trial, conninfo)));
             }
-            Effect::Watch(query) => self.watch = query.map(|query| drive::spawn_watch(&self.context, query)),
+            Effect::Watch(watch) => self.watch = watch.map(|(id, query)| drive::spawn_watch(&self.context, id, query)),
             Effect::Query(run, query) => {
                 drop(tokio::spawn(drive::answer_goal_query(Arc::clone(&self.context), run, query)));
             }

@@ -13,11 +13,12 @@ use crate::drive::lab::consoles::Consoles;
 use crate::drive::link::Network;
 use crate::drive::subscriptions::Subscriptions;
 use crate::drive::trace::TraceGeneration;
+use crate::drive::watch::Readers;
 use crate::drive::workload::Clients;
 use crate::model::lab::messages::Msg;
 use crate::model::nodes::sample::{NodeObservation, Observation, Sample};
 use crate::model::work::comparison::{BenchTarget, ComparisonSubject};
-use crate::model::{NodeName, lock_ignoring_poison};
+use crate::model::{NodeName, OpId, lock_ignoring_poison};
 use crate::observe::addresses::AddressBook;
 use crate::pg::conf::{InvalidSetting, PASSFILE, Setting};
 use crate::pg::console::Privileges;
@@ -50,6 +51,8 @@ pub struct Context<R: Nodes> {
     pub(super) clients: Clients,
     pub(super) subscriptions: Subscriptions,
     pub(super) consoles: Mutex<Consoles>,
+    /// The connections of each `watch` after its first reading, until the model continues it.
+    pub(super) new_watches: Mutex<BTreeMap<OpId, Readers>>,
     /// The comparison that is in progress, or not cleaned up yet.
     pub(super) comparison: Mutex<Option<(ComparisonSubject, BenchTarget)>>,
     pub(super) trace_generation: TraceGeneration,
@@ -84,6 +87,7 @@ impl<R: Nodes> Context<R> {
             clients: Clients::default(),
             subscriptions: Subscriptions::default(),
             consoles: Mutex::default(),
+            new_watches: Mutex::default(),
             comparison: Mutex::default(),
             trace_generation: TraceGeneration::default(),
         })

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::DropGuard;
 
 use crate::drive::{ActionResult, Context, Failure, Operation};
-use crate::model::NodeName;
 use crate::model::lab::messages::{Msg, OpOutput};
-use crate::model::nodes::watch::{RowSet, Watch, WatchAnswer};
+use crate::model::nodes::watch::{RowSet, WatchAnswer};
+use crate::model::{NodeName, OpId, lock_ignoring_poison};
 use crate::pg::watch::{WATCH_TIMEOUT, WatchSession};
 use crate::runtime::{Nodes, Runtime};
 
@@ -24,109 +24,116 @@ const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 const ERROR_PAUSE: Duration = Duration::from_secs(2);
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How much longer than `statement_timeout` an answer may take.
-const GRACE: Duration = Duration::from_secs(2);
+const GRACE: Duration = Duration::from_secs(1);
 
 /// A server's rows, or the query's error there; None if the server didn't answer.
 type Outcome = Result<RowSet, Option<String>>;
 
+pub(super) type Readers = BTreeMap<NodeName, Reader>;
+
 /// Reads one node.
-struct Reader {
-    node: NodeName,
+#[derive(Debug, Default)]
+pub(super) struct Reader {
     session: Option<WatchSession>,
     /// What the model has.
     reported: Option<Outcome>,
     /// When the last successful reading began.
     read_at: Option<Instant>,
-    /// The next reading doesn't begin earlier.
-    due: Instant,
+    /// The end of the pause after an error.
+    paused_until: Option<Instant>,
 }
 
 impl Reader {
-    fn new(node: NodeName, reported: Option<RowSet>) -> Self {
-        let now = Instant::now();
-        Self { node, session: None, read_at: reported.as_ref().map(|_| now), reported: reported.map(Ok), due: now }
-    }
-
-    async fn query(&mut self, lab: &Context<impl Nodes>, query: &str) -> Outcome {
-        let mut session = if let Some(session) = self.session.take() {
-            session
-        } else {
-            let address = lab.control_connection(&self.node).map_err(|_| None)?.address();
-            let opened = timeout(LOGIN_TIMEOUT, WatchSession::open(address, &lab.passwords.lesson)).await;
-            opened.ok().and_then(Result::ok).ok_or(None)?
-        };
-        let began = Instant::now();
+    async fn query(&mut self, query: &str) -> Outcome {
+        let (mut session, began) = (self.session.take().ok_or(None)?, Instant::now());
         let answer = timeout(WATCH_TIMEOUT + GRACE, session.read(query)).await.ok().and_then(Result::ok).ok_or(None)?;
         self.session = Some(session);
-        // A slow query keeps the server busy half of the time at most.
-        self.due = Instant::now() + if answer.is_ok() { began.elapsed() } else { ERROR_PAUSE };
-        self.read_at = answer.is_ok().then_some(began).or(self.read_at);
+        if answer.is_ok() {
+            self.read_at = Some(began);
+        } else {
+            self.paused_until = Some(Instant::now() + ERROR_PAUSE);
+        }
         answer.map_err(|error| Some(format!("{} (SQLSTATE {})", error.message, error.code)))
     }
 
     /// Reads the node once. Returns its answer if that differs from the one before.
-    async fn read(&mut self, lab: &Context<impl Nodes>, query: &str) -> Option<(NodeName, WatchAnswer)> {
-        let outcome = self.query(lab, query).await;
+    async fn read(&mut self, query: &str) -> Option<WatchAnswer> {
+        if self.paused_until.is_some_and(|end| Instant::now() < end) {
+            return None;
+        }
+        let outcome = self.query(query).await;
         if self.reported.as_ref() == Some(&outcome) {
             return None;
         }
         self.reported = Some(outcome.clone());
         let read_ms_ago = self.read_at.map_or(0, |at| at.elapsed().as_millis() as u64);
-        let answer = outcome.map_or_else(|error| WatchAnswer::Failed { error, read_ms_ago }, WatchAnswer::Rows);
-        Some((self.node.clone(), answer))
+        Some(outcome.map_or_else(|error| WatchAnswer::Failed { error, read_ms_ago }, WatchAnswer::Rows))
     }
+}
+
+/// The samples report why a server accepts no connection, so the reason is dropped here.
+async fn log_in<R: Nodes>(lab: Arc<Context<R>>, node: NodeName) -> (NodeName, Option<WatchSession>) {
+    let Ok(control) = lab.control_connection(&node) else { return (node, None) };
+    let opened = timeout(LOGIN_TIMEOUT, WatchSession::open(control.address(), &lab.passwords.lesson)).await;
+    (node, opened.ok().and_then(Result::ok))
+}
+
+/// Reads all nodes at the same time, and returns the changed answers together: a late one would look like a difference.
+async fn read_round(readers: &mut Readers, query: &str) -> Vec<(NodeName, WatchAnswer)> {
+    let mut readings = Vec::new();
+    for (node, reader) in readers {
+        readings.push(async move { Some((node.clone(), reader.read(query).await?)) });
+    }
+    join_all(readings).await.into_iter().flatten().collect()
 }
 
 /// The first reading of every node. It fails if the query fails on every server that answers.
 pub(super) async fn read_all_nodes(op: &Operation<impl Nodes>, query: &str) -> ActionResult {
     op.steps.record_note(format!("every node, again and again, read-only as replab_lesson: {query}"));
-    let read = |node| async move { Reader::new(node, None).read(&op.lab, query).await };
-    let answers: Vec<_> = join_all(op.lab.node_names().into_iter().map(read)).await.into_iter().flatten().collect();
+    let sessions = join_all(op.lab.node_names().into_iter().map(|node| log_in(Arc::clone(&op.lab), node))).await;
+    let mut readers: Readers =
+        sessions.into_iter().map(|(node, session)| (node, Reader { session, ..Reader::default() })).collect();
+    let answers = read_round(&mut readers, query).await;
     let has_rows = answers.iter().any(|(_, answer)| matches!(answer, WatchAnswer::Rows(_)));
-    let refusal = answers.iter().find_map(|(node, answer)| match answer {
-        WatchAnswer::Failed { error: Some(error), .. } if !has_rows => Some(format!("{node} refused: {error}")),
-        WatchAnswer::Failed { .. } | WatchAnswer::Rows(_) => None,
-    });
-    refusal.map_or(Ok(OpOutput::Watched(answers)), |why| Err(Failure(why)))
+    for (node, answer) in answers.iter().filter(|_| !has_rows) {
+        if let WatchAnswer::Failed { error: Some(error), .. } = answer {
+            return Err(Failure(format!("{node} refused: {error}")));
+        }
+    }
+    lock_ignoring_poison(&op.lab.new_watches).insert(op.id, readers);
+    Ok(OpOutput::Watched(answers))
 }
 
-/// Keeps reading all nodes, those added later too, until the guard is dropped.
-pub fn spawn_watch<R: Runtime>(lab: &Arc<Context<R>>, watch: Watch) -> DropGuard {
+/// Continues the watch that operation `id` began, until the guard is dropped. Nodes that are added later are read too.
+pub fn spawn_watch<R: Runtime>(lab: &Arc<Context<R>>, id: OpId, query: String) -> DropGuard {
+    let readers = std::mem::take(&mut *lock_ignoring_poison(&lab.new_watches)).remove(&id).unwrap_or_default();
     let stop = lab.shutdown.child_token();
-    tokio::spawn(stop.clone().run_until_cancelled_owned(read_in_rounds(Arc::clone(lab), watch)));
+    tokio::spawn(stop.clone().run_until_cancelled_owned(read_in_rounds(Arc::clone(lab), id, query, readers)));
     stop.drop_guard()
 }
 
-/// The nodes of a round are read at the same time, so that they can be compared. A node that is slow misses rounds, and delays no other.
-async fn read_in_rounds<R: Runtime>(lab: Arc<Context<R>>, Watch { id, query, servers }: Watch) {
-    let mut idle = BTreeMap::new();
-    for (node, server) in servers {
-        idle.insert(node.clone(), Reader::new(node, server.results.into_iter().next()));
-    }
-    let (mut busy, mut readings, mut had_changes) = (BTreeSet::new(), JoinSet::new(), false);
+/// A node that stops answering delays one round. Logging in again delays none.
+async fn read_in_rounds<R: Runtime>(lab: Arc<Context<R>>, id: OpId, query: String, mut readers: Readers) {
+    let (mut logins, mut logging_in, mut had_changes) = (JoinSet::new(), BTreeSet::new(), false);
     loop {
+        while let Some(Ok((node, session))) = logins.try_join_next() {
+            logging_in.remove(&node);
+            readers.entry(node).or_default().session = session;
+        }
         let (began, nodes) = (Instant::now(), lab.node_names());
-        idle.retain(|node, _| nodes.contains(node));
+        readers.retain(|node, _| nodes.contains(node));
         for node in nodes {
-            if idle.get(&node).is_some_and(|reader| reader.due > began) || !busy.insert(node.clone()) {
-                continue;
+            if readers.get(&node).is_none_or(|reader| reader.session.is_none()) && logging_in.insert(node.clone()) {
+                logins.spawn(log_in(Arc::clone(&lab), node));
             }
-            let mut reader = idle.remove(&node).unwrap_or_else(|| Reader::new(node, None));
-            let (lab, query) = (Arc::clone(&lab), query.clone());
-            readings.spawn(async move { (reader.read(&lab, &query).await, reader) });
         }
-        let mut changes = Vec::new();
-        while let Ok(Some(Ok((change, reader)))) = timeout_at(began + INTERVAL, readings.join_next()).await {
-            changes.extend(change);
-            busy.remove(&reader.node);
-            idle.insert(reader.node.clone(), reader);
-        }
-        let has_changes = !changes.is_empty();
+        let changes = read_round(&mut readers, &query).await;
+        // A slow query keeps the servers busy half of the time at most.
+        let (least, has_changes) = (began.elapsed() * 2, !changes.is_empty());
         if has_changes {
-            changes.sort_by(|a, b| a.0.cmp(&b.0));
             lab.send_to_model(Msg::Watched(id, changes)).await;
         }
-        sleep_until(began + if has_changes && had_changes { BUSY_INTERVAL } else { INTERVAL }).await;
+        sleep_until(began + least.max(if has_changes && had_changes { BUSY_INTERVAL } else { INTERVAL })).await;
         had_changes = has_changes;
     }
 }

@@ -105,7 +105,7 @@ async fn watch_survives_timeouts_and_faults<R: Runtime>(mut harness: Harness<R>)
     harness.command("replay resume s1").await;
     until_shown(&mut harness, "s1", "1, a").await;
 
-    // A frozen node delays no other, and a restarted or new one is read again.
+    // The others are still read while a node is frozen or dead. A restarted or new node is read too.
     for (fault, repair, note) in [("freeze s1", "thaw s1", "b"), ("kill s1", "start s1", "c")] {
         harness.command(fault).await;
         harness.psql("p", &format!("UPDATE notes SET note = '{note}'")).await;

@@ -87,7 +87,7 @@ pub fn start_admitted_command(
     let handler = handler::handler_of(&command);
     let action = match handler.start(model, origin)? {
         Started::Immediate(sentence, effects) => {
-            model.log(origin.into(), Tone::Plain, sentence);
+            model.log_command(&command, origin.into(), Tone::Plain, sentence, Vec::new());
             return Ok((Vec::new(), effects));
         }
         Started::Merged(id) => return Ok((vec![id], Vec::new())),

@@ -69,8 +69,8 @@ impl CommandHandler for WatchCommand {
         }
         let mut watch = Watch { id: ended.id, query: query.clone(), servers: BTreeMap::new() };
         watch.record(model.shared.now, answers.clone());
-        model.shared.watch = Some(watch.clone());
-        vec![Effect::Watch(Some(watch))]
+        model.shared.watch = Some(watch);
+        vec![Effect::Watch(Some((ended.id, query.clone())))]
     }
 
     fn describe_completion(&self, model: Model, _: &Completed<'_>) -> (Tone, String) {

@@ -14,7 +14,7 @@ use crate::model::lessons::script::{GoalQuery, QueryRun, Script};
 use crate::model::nodes::sample::{NodeObservation, Observation, OtherSlots, Sample};
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::topology::{GroupName, Topology};
-use crate::model::nodes::watch::{Watch, WatchAnswer};
+use crate::model::nodes::watch::WatchAnswer;
 use crate::model::primaries::row_changes::{ContentionResult, WriteMix};
 use crate::model::primaries::shared_rows::{ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult};
 use crate::model::primaries::subscriptions::ResolvedSubscription;
@@ -399,8 +399,8 @@ pub enum Effect {
     Probe(Option<u64>),
     /// Answer a command from outside: the operations to wait for, or why it is refused.
     Answer(u64, Result<Vec<OpId>, String>),
-    /// Keep reading this query from every node, and send `Msg::Watched` when an answer changes; None stops that.
-    Watch(Option<Watch>),
+    /// Keep reading the query that this operation began to watch, and send `Msg::Watched` when an answer changes; None stops that.
+    Watch(Option<(OpId, String)>),
     /// Run a goal's query; `Msg::Queried` answers it.
     Query(QueryRun, GoalQuery),
     /// Close the lesson's sessions, even if a statement runs in them.
