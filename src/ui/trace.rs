@@ -39,27 +39,17 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
         let inner = widgets::draw_panel_frame(buf, area, Panel::Trace.title(), focused, theme);
         return widgets::draw_placeholder(buf, inner, "No commit is traced yet. `trace` sends one.", theme);
     };
-    let number = view.scroll_offset(Panel::Trace).min(last.events.len());
-    let selected = number.checked_sub(1).map(|index| &last.events[index]);
-    let hint = match selected {
-        Some(_) => format!("↑↓ arrow {number} of {}", last.events.len()),
-        None if focused => "↓ steps".to_owned(),
-        None => String::new(),
-    };
+    let selected =
+        view.scroll_offset(Panel::Trace).min(last.events.len()).checked_sub(1).map(|index| &last.events[index]);
     let half = area.width / 2;
     let fits_half = |trace: &CommitTrace| Lanes::min_width(trace) + PAIR_MARGIN <= half;
     let diagram = Diagram { trace: last, selected, now, theme };
     match earlier.last().filter(|before| selected.is_none() && fits_half(before) && fits_half(last)) {
         Some(trace) => {
-            Diagram { trace, ..diagram }.draw_framed(buf, Rect { width: half, ..area }, ("Before", ""), focused);
-            diagram.draw_framed(
-                buf,
-                Rect { x: area.x + half, width: area.width - half, ..area },
-                ("Now", &hint),
-                focused,
-            );
+            Diagram { trace, ..diagram }.draw_framed(buf, Rect { width: half, ..area }, "Before", false);
+            diagram.draw_framed(buf, Rect { x: area.x + half, width: area.width - half, ..area }, "Now", focused);
         }
-        None => diagram.draw_framed(buf, area, (Panel::Trace.title(), &hint), focused),
+        None => diagram.draw_framed(buf, area, Panel::Trace.title(), focused),
     }
 }
 
@@ -74,26 +64,35 @@ struct Diagram<'a> {
 }
 
 impl Diagram<'_> {
-    fn draw_framed(&self, buf: &mut Buffer, area: Rect, (name, hint): (&str, &str), focused: bool) {
-        let (rule, level) = (self.trace.rule_label(), self.trace.plan.level);
-        let width = usize::from(area.width).saturating_sub(4);
-        let titles = [format!("{name} · {rule} · synchronous_commit = {level}"), format!("{name} · {rule} · {level}")];
-        let title =
-            prose::first_fitting(titles, width).unwrap_or_else(|| prose::clip(&format!("{level} · {rule}"), width));
-        let has_hint = !hint.is_empty() && prose::width(&title) + prose::width(hint) + 2 <= width;
-        let inner = widgets::draw_panel_frame(buf, area, title, focused, self.theme);
-        if has_hint {
-            widgets::draw_top_corner_note(buf, area, Line::styled(hint, self.theme.key));
-        }
+    fn draw_framed(&self, buf: &mut Buffer, area: Rect, name: &str, focused: bool) {
+        let inner = widgets::inside_border(area);
         let margin = u16::from(inner.width >= Lanes::min_width(self.trace) + 10);
-        self.draw(buf, widgets::inset_horizontally(inner, margin));
+        let (drawn, all) = (self.draw(buf, widgets::inset_horizontally(inner, margin)), self.trace.events.len());
+        let position = self.trace.events.iter().position(|event| Some(event) == self.selected);
+        let hint = match (position, drawn < all, focused) {
+            (Some(index), ..) => format!("↑↓ arrow {} of {all}", index + 1),
+            (None, true, true) => format!("{drawn} of {all} arrows · ↓ steps"),
+            (None, true, false) => format!("{drawn} of {all} arrows"),
+            (None, false, true) => "↓ steps".to_owned(),
+            (None, false, false) => String::new(),
+        };
+        let (rule, level, width) =
+            (self.trace.rule_label(), self.trace.plan.level, usize::from(area.width).saturating_sub(4));
+        let titles = [format!("{name} · {rule} · synchronous_commit = {level}"), format!("{name} · {rule} · {level}")];
+        let beside_hint = prose::first_fitting(&titles, width.saturating_sub(prose::width(&hint) + 3));
+        let shortest = prose::clip(&format!("{level} · {rule}"), width);
+        let title = beside_hint.or_else(|| prose::first_fitting(&titles, width)).unwrap_or(&shortest);
+        widgets::draw_panel_frame(buf, area, title.as_str(), focused, self.theme);
+        if beside_hint.is_some() && !hint.is_empty() {
+            widgets::draw_top_corner_note(buf, area, Line::styled(hint, self.theme.dim));
+        }
     }
 
-    fn draw(&self, buf: &mut Buffer, area: Rect) {
+    /// Returns how many arrows have a row.
+    fn draw(&self, buf: &mut Buffer, area: Rect) -> usize {
         let lanes = Lanes::new(self.trace, self.selected, area);
         // The summary yields to the arrows that tell the story, and to all arrows if the margin says the same.
-        let is_in_margin =
-            lanes.has_notes && matches!(self.trace.release(), Some(Release::NoReplyRequired | Release::Reply(_)));
+        let is_in_margin = lanes.has_notes && self.trace.release() == Some(Release::NoReplyRequired);
         let needed = rows::count(self.trace, &lanes, is_in_margin) as u16;
         let mut text = self.text(area, &lanes);
         if self.selected.is_none() && self.trace.clock != TraceClock::ClientRelay {
@@ -103,7 +102,8 @@ impl Diagram<'_> {
         let mut rest = widgets::skip_top_rows(area, 1);
         let height = usize::from(rest.height).saturating_sub(text.len());
         let (mut is_waiting, mut is_hidden) = (false, false);
-        for row in rows::select(self.trace, &lanes, self.selected, height) {
+        let rows = rows::select(self.trace, &lanes, self.selected, height);
+        for &row in &rows {
             let line = widgets::top_rows(rest, 1);
             lanes.draw_lifelines(buf, line, matches!(row, Row::Gap(_)), is_waiting && !is_hidden, self.theme);
             match row {
@@ -116,21 +116,13 @@ impl Diagram<'_> {
                 }
                 Row::Gap(us) => self.draw_gap(buf, line, &lanes, us, is_waiting),
                 Row::Missing(standby) => self.draw_missing_reply(buf, line, &lanes, standby),
-                Row::Open => {
-                    let label = if self.trace.outcome == TraceOutcome::Waiting { "waits" } else { "no OK" };
-                    widgets::draw_text_at(buf, line, line.x + 2, line.y, label, self.theme.warn.bold());
-                    lanes.draw_time(
-                        buf,
-                        line,
-                        &format_trace_time(self.trace.wait_us(self.now)),
-                        self.theme.warn.bold(),
-                    );
-                }
+                Row::Open => self.draw_open_wait(buf, line, &lanes),
             }
             rest = widgets::skip_top_rows(rest, 1);
         }
         let blank = u16::from(usize::from(rest.height) > text.len());
         widgets::lines(buf, widgets::skip_top_rows(rest, blank), text);
+        rows.iter().filter(|row| matches!(row, Row::Arrow(_))).count()
     }
 
     /// The current arrow's sentence or the summary, and what the diagram leaves out.
@@ -185,6 +177,13 @@ impl Diagram<'_> {
             widgets::draw_text_at(buf, line, line.x + 2, line.y, "waits", self.theme.warn.bold());
         }
         lanes.draw_time(buf, line, &format!("+{}", format_trace_time(us)), self.theme.dim);
+    }
+
+    fn draw_open_wait(&self, buf: &mut Buffer, line: Rect, lanes: &Lanes) {
+        let (label, style) =
+            (if self.trace.outcome == TraceOutcome::Waiting { "waits" } else { "no OK" }, self.theme.warn.bold());
+        widgets::draw_text_at(buf, line, line.x + 2, line.y, label, style);
+        lanes.draw_time(buf, line, &format_trace_time(self.trace.wait_us(self.now)), style);
     }
 
     /// A dashed line without a head: this message was not observed.

@@ -52,6 +52,15 @@ async fn traces_obey_their_links<R: Runtime>(mut harness: Harness<R>) {
     let is_sidecar = harness.model().shared.platform.sidecar_reason.is_some();
     assert_eq!(trace.clock, if is_sidecar { TraceClock::SidecarRelays } else { TraceClock::HostRelays });
 
+    harness.listen();
+    let (program, lab) = (env!("CARGO_BIN_EXE_replab"), &harness.model().shared.lab);
+    let mut script = tokio::process::Command::from(harness.run(&format!("'{program}' do --lab {lab} --json trace")));
+    let printed = harness.during(script.output(), |_| ()).await.unwrap();
+    let reply: serde_json::Value = serde_json::from_slice(&printed.stdout).unwrap_or_else(|_| panic!("{printed:?}"));
+    let (report, first) = (&reply["trace"], &reply["trace"]["events"][0]);
+    assert!(report["released_by"] == "s1" && report["wait_us"].as_u64() >= Some(80_000), "{reply}");
+    assert!(first["message"] == "commit" && first["from"] == "client" && first["sent_us"] == 0, "{reply}");
+
     harness.command("cut s1 -> p").await;
     harness.command("trace").await;
     harness.until_true("the WAL", |m| last_trace(m).first_reply(&name("s2"), TraceMessage::Flushed).is_some()).await;

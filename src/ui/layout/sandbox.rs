@@ -37,6 +37,10 @@ impl PaneAllocator<'_> {
         let least = (standbys + table + 3).min(right.height.saturating_sub(GRAPH_HEIGHT + 5));
         let (replication, rest) = split_rows(right, wanted.min((right.height * 40 / 100).max(least)));
         self.place_panel(Panel::Replication, replication);
+        // A trace needs a line for each message.
+        if self.view.focus == Panel::Trace {
+            return self.place_other_panels(rest);
+        }
         let rest = self.place_writes_and_waiting_commits(rest);
         self.place_graphs(rest);
     }

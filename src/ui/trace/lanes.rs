@@ -22,6 +22,8 @@ const CLIENT_GAP: u16 = 9;
 const REPLY_GAP: u16 = 10;
 const PLAIN_GAP: u16 = 4;
 const MAX_GAP: u16 = 26;
+/// A role that is clipped to fewer columns says nothing.
+const MIN_ROLE_WIDTH: usize = 5;
 
 /// The lanes that fit.
 pub(super) struct Lanes<'a> {
@@ -116,8 +118,11 @@ impl<'a> Lanes<'a> {
                 (x + name.len() as u16 + 1, self.columns.get(at + 1).map_or(line.right(), |next| next.1 - 1));
             let in_region =
                 standby.and_then(|standby| standby.region.as_ref()).map(|region| format!("{role}, in {region}"));
-            let role = prose::first_fitting(in_region.into_iter().chain([role]), usize::from(end.saturating_sub(x)));
-            widgets::draw_text_at(buf, line, x, line.y, &role.unwrap_or_default(), theme.dim);
+            let width = usize::from(end.saturating_sub(x));
+            let role = prose::first_fitting(in_region, width).unwrap_or_else(|| prose::clip(&role, width));
+            if width >= MIN_ROLE_WIDTH {
+                widgets::draw_text_at(buf, line, x, line.y, &role, theme.dim);
+            }
         }
     }
 

@@ -7,7 +7,7 @@ use crate::model::work::trace::{CommitTrace, TraceEvent, TraceMessage, TraceOutc
 use crate::ui::trace::lanes::Lanes;
 
 /// A pause of this many microseconds gets a row, if it is also a quarter of the whole trace.
-const MIN_GAP_US: u64 = 15_000;
+const MIN_GAP_US: u64 = 40_000;
 
 /// One line of the diagram.
 #[derive(Clone, Copy)]
@@ -85,5 +85,17 @@ pub(super) fn select<'a>(
     rows.sort_by_key(|(_, (importance, _))| *importance);
     rows.truncate(height);
     rows.sort_by_key(|(at, _)| *at);
-    rows.into_iter().map(|(_, (_, row))| row).collect()
+    // A pause is the time between the arrows that remain.
+    let (mut shown, mut previous_us, mut has_pause) = (Vec::new(), 0, false);
+    for (_, (_, row)) in rows {
+        match row {
+            Row::Gap(_) => has_pause = true,
+            Row::Arrow(event) => {
+                let pause = event.at_us().saturating_sub(std::mem::replace(&mut previous_us, event.at_us()));
+                shown.extend(std::mem::take(&mut has_pause).then_some(Row::Gap(pause)).into_iter().chain([row]));
+            }
+            Row::Missing(_) | Row::Open => shown.push(row),
+        }
+    }
+    shown
 }

@@ -133,7 +133,7 @@ impl CommitTrace {
     /// One sentence about one of its messages.
     pub fn describe_event(&self, event: &TraceEvent) -> String {
         let TraceEvent { from, to, .. } = event;
-        let travel = format_trace_time(event.arrived_us.saturating_sub(event.sent_us));
+        let travel = format_micros(event.arrived_us.saturating_sub(event.sent_us));
         let reports = |what: &str| format!("{from} reports that {what}{}.", self.describe_effect(event));
         match event.message {
             TraceMessage::Commit => format!("The client sends COMMIT to {to}, and waits for the answer."),
