@@ -26,6 +26,7 @@ mod operation;
 mod polling;
 mod region;
 mod rule;
+mod session;
 mod shared_rows;
 mod shell;
 mod subscriptions;
@@ -110,10 +111,12 @@ async fn execute(op: &Operation<impl Runtime>, action: &Action) -> ActionResult 
         Action::Contend(pair) => shared_rows::write_contending_updates(op, pair).await.map(OpOutput::Contended),
         Action::Rehearse { pair, nodes, policy } => shared_rows::rehearse_all_conflicts(op, pair, nodes, *policy).await,
         Action::Diff(pair, None) => shared_rows::diff_items(op, pair).await,
-        Action::Diff(pair, Some(table)) => shared_rows::diff::diff_table(op, pair, table).await,
+        Action::Diff(pair, Some(tables)) => {
+            shared_rows::diff::diff_tables(op, &pair.nodes, tables).await.map(OpOutput::Diffed)
+        }
         Action::Resolve { pair, keep, table: None } => shared_rows::resolve_items(op, pair, *keep).await,
-        Action::Resolve { pair, keep, table: Some(table) } => {
-            shared_rows::resolve::resolve_table_differences(op, pair, *keep, table).await
+        Action::Resolve { pair, keep, table: Some(tables) } => {
+            shared_rows::resolve_tables(op, pair, *keep, tables).await
         }
 
         Action::Join(placed, policy) => subscriptions::subscribe_running_groups(op, placed, *policy).await,

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::sync::{Arc, Mutex};
 
-use crate::drive::{Context, Result};
+use crate::drive::{Context, Result, session};
 use crate::model::lab::messages::{Milestone, Msg};
 use crate::model::{ExactStep, NodeName, OpId, lock_ignoring_poison};
 use crate::pg::sql;
@@ -36,6 +36,12 @@ impl<R: Nodes> Operation<R> {
         let control = self.lab.control_connection(node)?;
         self.steps.record_sql(node, text);
         Ok(control.execute(text).await?)
+    }
+
+    /// The same for SQL that may wait for a lock or for another server: it gets a [`session`] of its own.
+    pub async fn run_apart_and_show_sql(&self, node: &NodeName, text: &str) -> Result<()> {
+        self.steps.record_sql(node, text);
+        session::run_apart(&self.lab, node, text).await.map(drop)
     }
 }
 

@@ -1,29 +1,32 @@
 //! Rows shared between groups: provokes conflicts, compares two copies, and reconciles them.
 
 pub mod diff;
+pub mod hold;
 pub mod markers;
-pub mod resolve;
-mod tables;
+mod resolve;
+pub mod tables;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::try_join;
+use futures_util::future::{join, try_join};
 use tokio::time::{Instant, sleep};
 
 use crate::drive::polling::{POLL_INTERVAL, poll_until_accepted};
-use crate::drive::{ActionResult, Context, Operation, Result, link, subscriptions};
+use crate::drive::session::{self, Session};
+use crate::drive::{ActionResult, Context, Failure, Operation, Result, link, subscriptions};
 use crate::model::NodeName;
 use crate::model::lab::messages::OpOutput;
 use crate::model::nodes::sample::{NodeObservation, SubscriberSample, SubscriptionRow};
 use crate::model::primaries::row_changes::ContentionResult;
 use crate::model::primaries::shared_rows::{
-    ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult, ReplicationPair, RowDifference, SharedRow,
+    ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult, ITEMS, ReplicationPair, RowDifference, SharedRow,
 };
-use crate::pg::control::{Control, ControlError};
-use crate::pg::sql::{self, shared_rows};
+use crate::pg::control::Control;
+use crate::pg::sql::shared_rows;
 use crate::runtime::Nodes;
 use markers::{DRAIN_TIMEOUT, DiffRounds};
+use resolve::Repair;
 
 /// A server that has not counted a conflict within this doesn't count it. An apply worker reports its counts once a second at most.
 const CONFLICT_COUNT_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -57,12 +60,6 @@ impl PeerServer<'_> {
         let counters = self.subscription_row(now).into_iter().flat_map(|row| &row.conflicts);
         counters.filter(|(name, count)| **count > old(name)).map(|(name, _)| name.clone()).collect()
     }
-
-    /// Changes rows on this side only: changes of another origin are not sent on.
-    async fn repair_rows_locally(&self, op: &Operation<impl Nodes>, repair_sql: &str) -> Result<()> {
-        op.steps.record_sql(self.name, shared_rows::without_replication(repair_sql));
-        Ok(self.control.execute_without_replication(repair_sql).await?)
-    }
 }
 
 fn peer_servers_of<'a>(lab: &Context<impl Nodes>, pair: &'a ReplicationPair) -> Result<PeerServers<'a>> {
@@ -86,7 +83,7 @@ pub async fn provoke_conflict(
     let [a, b] = &pair.nodes;
     let id = next_unused_row_key(&sides).await?;
     if kind.needs_existing_row() {
-        op.run_and_show_sql(a, &shared_rows::insert(id, a, None)).await?;
+        op.run_apart_and_show_sql(a, &shared_rows::insert(id, a, None)).await?;
         wait_for_mutual_replication(lab, pair).await?;
     }
     let before = read_conflict_counters(&sides).await?;
@@ -96,14 +93,14 @@ pub async fn provoke_conflict(
     link::set_traffic_blocked(lab, &pair.nodes, false).await;
     let refused = written?;
     op.steps.record_note(format!("relays between {a} and {b}: carry everything"));
-    let copies = compare_item_copies(&sides, &before, MAX_ROWS_SHOWN).await?;
+    let copies = compare_item_copies(&op.lab, pair, &before).await?;
     // A refused write makes no conflict, so there is none to wait for.
     let limit = if refused.is_some() { Duration::ZERO } else { CONFLICT_COUNT_TIMEOUT };
     let counted = |now: &Counters| [0, 1].map(|n| sides[n].grown_conflict_counters(&before[n], &now[n]));
     let is_counted = |now: &Counters| !now[0].counts_conflicts || counted(now).iter().all(|names| !names.is_empty());
     let after = poll_until_accepted(limit, COUNT_POLL_INTERVAL, || read_conflict_counters(&sides), is_counted).await?;
     report_conflict_counters(lab, pair, &after).await;
-    let items = if has_converged(&copies) { sides[0].control.read_shared_rows().await? } else { Vec::new() };
+    let items = if has_converged(&copies) { read_items(lab, a).await? } else { Vec::new() };
     let left = items.into_iter().find(|item| item.id == id).map(|item| {
         let winner = usize::from(item.writer == b.as_str());
         (item, winner)
@@ -134,11 +131,13 @@ async fn write_until_first_refusal(
 ) -> Result<Option<String>> {
     let mut refused = None;
     for (text, side) in statements.iter().zip(sides.iter().cycle()) {
-        match side.control.execute(text).await {
-            Err(ControlError::Server(error)) if error.code == shared_rows::REFUSED => {
+        let mut session = Session::open(&op.lab, side.name, false).await?;
+        match session.try_query(text).await? {
+            Err(error) if error.code == shared_rows::REFUSED => {
                 refused.get_or_insert(error.message);
             }
-            done => done?,
+            Err(error) => return Err(session.describe_error(&error)),
+            Ok(_) => {}
         }
         op.steps.record_sql(side.name, text);
     }
@@ -192,7 +191,7 @@ pub async fn write_contending_updates(op: &Operation<impl Nodes>, pair: &Replica
     let first = next_unused_row_key(&sides).await?;
     let ids: Vec<i32> = (first..first + CONTENDED_ROWS).collect();
     for id in &ids {
-        op.run_and_show_sql(a.name, &shared_rows::insert(*id, a.name, None)).await?;
+        op.run_apart_and_show_sql(a.name, &shared_rows::insert(*id, a.name, None)).await?;
     }
     wait_for_mutual_replication(&op.lab, pair).await?;
     let before = read_conflict_counters(&sides).await?;
@@ -205,7 +204,7 @@ pub async fn write_contending_updates(op: &Operation<impl Nodes>, pair: &Replica
         b.control.update_rows_for_duration(&reversed, b.name, CONTENTION_DURATION),
     )
     .await?;
-    let copies = compare_item_copies(&sides, &before, MAX_ROWS_SHOWN).await?;
+    let copies = compare_item_copies(&op.lab, pair, &before).await?;
     let (at_a, at_b) = try_join(a.control.lost_version_names(&ids), b.control.lost_version_names(&ids)).await?;
     let lost = [at_a, at_b].map(|versions| versions.into_iter().collect());
     let contest = ContentionResult::evaluate(
@@ -252,23 +251,28 @@ pub async fn diff_items(op: &Operation<impl Nodes>, pair: &ReplicationPair) -> A
     for side in &sides {
         op.steps.record_sql(side.name, shared_rows::ALL);
     }
-    Ok(OpOutput::Diffed(compare_item_copies(&sides, &before, MAX_ROWS_SHOWN).await?))
+    Ok(OpOutput::Diffed(compare_item_copies(&op.lab, pair, &before).await?))
 }
 
-/// Reads both copies until each row is known to be equal or not. The result lists at most `max_rows` differing rows.
-async fn compare_item_copies(sides: &PeerServers<'_>, before: &Counters, max_rows: usize) -> Result<DiffResult> {
+/// Reads both copies until each row is known to be equal or not.
+async fn compare_item_copies(
+    lab: &Context<impl Nodes>,
+    pair: &ReplicationPair,
+    before: &Counters,
+) -> Result<DiffResult> {
+    let sides = &peer_servers_of(lab, pair)?;
     let versions =
         |row: &RowDifference| (row.id, row.sides.each_ref().map(|side| Some(side.as_ref()?.version.clone())));
     let mut readings = DiffRounds::with_time_limit(DRAIN_TIMEOUT);
     loop {
         let drained = wait_which_writes_arrive(sides, before).await?;
-        let mut mismatched = read_rows_of_both_sides(sides).await?;
+        let mut mismatched = read_rows_of_both_sides(lab, &pair.nodes).await?;
         let identical = mismatched.extract_if(.., |row| row.sides[0] == row.sides[1]).count() as u64;
         let moving =
             if drained == [true; 2] { readings.drop_and_count_changing_rows(&mut mismatched, versions) } else { 0 };
         if readings.is_finished(moving) {
             let differing = mismatched.len() as u64;
-            mismatched.truncate(max_rows);
+            mismatched.truncate(MAX_ROWS_SHOWN);
             return Ok(DiffResult {
                 drained,
                 identical,
@@ -281,11 +285,17 @@ async fn compare_item_copies(sides: &PeerServers<'_>, before: &Counters, max_row
     }
 }
 
+async fn read_items(lab: &Context<impl Nodes>, node: &NodeName) -> Result<Vec<SharedRow>> {
+    let rows = session::run_apart(lab, node, shared_rows::ALL).await?;
+    let items: Option<Vec<SharedRow>> = rows.into_iter().map(shared_rows::parse_shared_row).collect();
+    items.ok_or_else(|| Failure(format!("{node}: the lab's own columns of {ITEMS} have been altered")))
+}
+
 /// Every row that either side has, by its key.
-async fn read_rows_of_both_sides([a, b]: &PeerServers<'_>) -> Result<Vec<RowDifference>> {
-    let (at_a, at_b) = try_join(a.control.read_shared_rows(), b.control.read_shared_rows()).await?;
+async fn read_rows_of_both_sides(lab: &Context<impl Nodes>, [a, b]: &[NodeName; 2]) -> Result<Vec<RowDifference>> {
+    let (at_a, at_b) = join(read_items(lab, a), read_items(lab, b)).await;
     let mut all: BTreeMap<i32, [Option<SharedRow>; 2]> = BTreeMap::new();
-    for (n, items) in [at_a, at_b].into_iter().enumerate() {
+    for (n, items) in [at_a?, at_b?].into_iter().enumerate() {
         for item in items {
             let sides = all.entry(item.id).or_default();
             sides[n] = Some(item);
@@ -307,7 +317,7 @@ async fn wait_for_mutual_replication(
     .map(drop)
 }
 
-/// Like [`drain`], but gives up where a side can't apply a change, or after a while. Whether the writes of the first side arrived, and those of the second.
+/// Like [`wait_for_mutual_replication`], but gives up where a side can't apply a change, or after a while. Whether the writes of the first side arrived, and those of the second.
 async fn wait_which_writes_arrive(sides: &PeerServers<'_>, before: &Counters) -> Result<[bool; 2]> {
     let ([a, b], started) = (sides, Instant::now());
     let (of_a, of_b) = try_join(a.control.write_catch_up_token(a.name), b.control.write_catch_up_token(b.name)).await?;
@@ -325,36 +335,28 @@ async fn wait_which_writes_arrive(sides: &PeerServers<'_>, before: &Counters) ->
     Ok(arrived)
 }
 
-/// Gives both sides the rows of one. Where a change can't be applied, the conflicting rows are first deleted on both sides: then it arrives.
-pub async fn resolve_items(op: &Operation<impl Nodes>, pair: &ReplicationPair, winning_side: usize) -> ActionResult {
-    let sides = peer_servers_of(&op.lab, pair)?;
-    let copies = compare_item_copies(&sides, &read_conflict_counters(&sides).await?, usize::MAX).await?;
-    let all = read_rows_of_both_sides(&sides).await?;
-    let stuck = copies.drained != [true; 2];
-    // A third server may have sent the conflicting row: then the copies are equal, and replication has stopped all the same.
-    let ids: Vec<i32> = if stuck { all } else { copies.differences }.iter().map(|row| row.id).collect();
-    // Whole rows, including columns that were added later.
-    let ([mut one, mut other], shared) = tables::open_shared_table(&op.lab, &pair.nodes, "replab.items").await?;
-    let rows = shared.select_rows_where(shared_rows::ids_condition(&ids));
-    let (one, other) = try_join(one.fetch_rows(&rows), other.fetch_rows(&rows)).await?;
-    let texts = [rows.replace_sql(&one), rows.replace_sql(&other)];
-    if stuck {
-        for side in &sides {
-            side.repair_rows_locally(op, &shared_rows::delete_all(&ids)).await?;
-            // `disable_on_error` may have disabled it.
-            side.control.execute(&sql::enable_subscription(side.subscription, true)).await?;
-        }
-        if let Err(why) = wait_for_mutual_replication(&op.lab, pair).await {
-            // Something else is blocking it: both sides get back the rows that they had.
-            for (side, text) in sides.iter().zip(&texts) {
-                side.repair_rows_locally(op, text).await?;
-            }
-            return Err(why);
-        }
-        sides[winning_side].repair_rows_locally(op, &texts[winning_side]).await?;
+/// Gives both sides the items of one, also where replication has stopped over them.
+pub async fn resolve_items(op: &Operation<impl Nodes>, pair: &ReplicationPair, keep: usize) -> ActionResult {
+    let (lab, sides) = (&op.lab, peer_servers_of(&op.lab, pair)?);
+    let mut copies = compare_item_copies(lab, pair, &read_conflict_counters(&sides).await?).await?;
+    if !has_converged(&copies) {
+        let is_blocked = copies.drained != [true; 2];
+        let notes = Repair { op, pair, keep, selection: ITEMS, is_blocked }.run().await?;
+        copies = DiffResult { notes, ..compare_item_copies(lab, pair, &read_conflict_counters(&sides).await?).await? };
     }
-    sides[1 - winning_side].repair_rows_locally(op, &texts[winning_side]).await?;
-    let copies = compare_item_copies(&sides, &read_conflict_counters(&sides).await?, MAX_ROWS_SHOWN).await?;
-    report_conflict_counters(&op.lab, pair, &read_conflict_counters(&sides).await?).await;
+    report_conflict_counters(lab, pair, &read_conflict_counters(&sides).await?).await;
+    Ok(OpOutput::Diffed(copies))
+}
+
+/// Gives both sides the rows that one has in these tables, and compares them again.
+pub async fn resolve_tables(
+    op: &Operation<impl Nodes>,
+    pair: &ReplicationPair,
+    keep: usize,
+    selection: &str,
+) -> ActionResult {
+    let notes = Repair { op, pair, keep, selection, is_blocked: false }.run().await?;
+    let mut copies = diff::diff_tables(op, &pair.nodes, selection).await?;
+    copies.notes.extend(notes);
     Ok(OpOutput::Diffed(copies))
 }

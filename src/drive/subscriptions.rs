@@ -7,17 +7,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
 use futures_util::future::try_join_all;
+use tokio::time::Instant;
 
 use crate::drive::member::standby::{STREAM_TIMEOUT, drop_slot};
 use crate::drive::polling::{POLL_INTERVAL, poll_until_true};
+use crate::drive::session::{self, LOCK_PATIENCE, Session};
+use crate::drive::shared_rows::tables::read_tables;
 use crate::drive::{ActionResult, Context, Failure, Operation, Result, link};
 use crate::model::lab::messages::{Msg, OpOutput};
 use crate::model::nodes::topology::{GroupName, Subscription, Topology};
-use crate::model::primaries::shared_rows::ConflictPolicy;
+use crate::model::primaries::shared_rows::{ConflictPolicy, ITEMS};
 use crate::model::primaries::subscriptions::ResolvedSubscription;
 use crate::model::{Lsn, NodeName, lock_ignoring_poison};
 use crate::pg::conf::{self, Setting};
-use crate::pg::sql::{self, shared_rows};
+use crate::pg::sql::{self, shared_rows, waits};
 use crate::runtime::Nodes;
 
 /// What the lab keeps of the subscriptions between groups.
@@ -120,14 +123,14 @@ async fn run_serially_per_server<'a, F: Future<Output = Result<()>>>(
 
 async fn create_slot(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<()> {
     let text = sql::create_logical_slot(&subscription.plan.name(), lab.syncs_failover_slots());
-    Ok(lab.control_connection(&subscription.publisher)?.with_long_timeout().execute(&text).await?)
+    session::run_apart(lab, &subscription.publisher, &text).await.map(drop)
 }
 
 async fn subscribe(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<()> {
     let ResolvedSubscription { plan, subscriber, .. } = subscription;
     let conninfo = publisher_conninfo(lab, subscription).await?;
     let text = sql::create_subscription(&plan.name(), &conninfo, plan.origin_option(), lab.syncs_failover_slots());
-    Ok(lab.control_connection(subscriber)?.with_long_timeout().execute(&text).await?)
+    session::run_apart(lab, subscriber, &text).await.map(drop)
 }
 
 async fn publisher_conninfo(lab: &Context<impl Nodes>, subscription: &ResolvedSubscription) -> Result<String> {
@@ -169,7 +172,15 @@ async fn drop_and_list_leftovers(op: &Operation<impl Nodes>, subscription: &Reso
     let ResolvedSubscription { plan, publisher, subscriber } = subscription;
     let (name, mut left) = (plan.name(), Vec::new());
     op.steps.record_sql(subscriber, sql::drop_subscription(&name));
-    let dropped = async { Ok::<_, Failure>(op.lab.control_connection(subscriber)?.drop_subscription(&name).await?) };
+    let dropped = async {
+        if op.lab.control_connection(subscriber)?.has_row(&sql::has_subscription(&name)).await? {
+            let mut session = Session::open(&op.lab, subscriber, false).await?;
+            for statement in sql::drop_subscription(&name).split("; ") {
+                session.query(statement).await?;
+            }
+        }
+        Ok::<_, Failure>(())
+    };
     left.extend(dropped.await.err().map(|why| format!("{subscriber} still has {name}: {why}")));
     link::remove_link(&op.lab, subscriber, publisher);
     op.steps.record_sql(publisher, sql::drop_slot(&name));
@@ -178,16 +189,32 @@ async fn drop_and_list_leftovers(op: &Operation<impl Nodes>, subscription: &Reso
     left
 }
 
-/// Sets the conflict policy of these servers.
+/// Sets the conflict policy of these servers, or of none. Reports what their publications leave out of the table that it applies to.
 pub async fn set_conflict_policy(
     op: &Operation<impl Nodes>,
     nodes: &[NodeName],
     policy: ConflictPolicy,
 ) -> ActionResult {
-    for node in nodes {
-        op.run_and_show_sql(node, &shared_rows::set_conflict_policy(policy)).await?;
+    let (text, deadline) = (shared_rows::set_conflict_policy(policy), Instant::now() + LOCK_PATIENCE);
+    let mut sessions = session::open_all(&op.lab, nodes, false, waits::SHORT_LOCK_TIMEOUT).await?;
+    while let Err(failure) = session::query_all(&mut sessions, &format!("BEGIN; {text}")).await {
+        // A session that has ended is rolled back too.
+        drop(session::query_all(&mut sessions, "ROLLBACK").await);
+        session::pause_if_locked(failure, deadline).await?;
     }
-    Ok(OpOutput::Plain)
+    session::query_all(&mut sessions, "COMMIT").await?;
+    let mut unsent = BTreeSet::new();
+    for session in &mut sessions {
+        op.steps.record_sql(&session.node, &text);
+        let Some(items) = read_tables(session).await?.remove(ITEMS) else { continue };
+        let columns = items.columns.iter().filter(|column| !column.is_sent);
+        let mut own: Vec<String> = columns.map(|column| format!("the column {}", column.name)).collect();
+        if own.is_empty() && !(items.is_published && items.filters.is_empty()) {
+            own.push("some rows".to_owned());
+        }
+        unsent.extend(own);
+    }
+    Ok(if unsent.is_empty() { OpOutput::Plain } else { OpOutput::Unpublished(unsent.into_iter().collect()) })
 }
 
 /// Makes a subscription skip a transaction that it can't apply.
@@ -197,10 +224,10 @@ pub async fn skip_failing_transaction(
     node: &NodeName,
     finish_lsn: Lsn,
 ) -> ActionResult {
-    op.run_and_show_sql(node, &sql::skip_transaction(subscription_name, finish_lsn)).await?;
+    op.run_apart_and_show_sql(node, &sql::skip_transaction(subscription_name, finish_lsn)).await?;
     let (control, has_skipped) = (op.lab.control_connection(node)?, sql::is_skip_done(subscription_name));
     // `disable_on_error` may have disabled it.
-    control.execute(&sql::enable_subscription(subscription_name, true)).await?;
+    session::run_apart(&op.lab, node, &sql::enable_subscription(subscription_name, true)).await?;
     if !poll_until_true(STREAM_TIMEOUT, POLL_INTERVAL, || control.has_row(&has_skipped)).await? {
         let limit = STREAM_TIMEOUT.as_secs();
         return Err(Failure(format!("{node} has not skipped the transaction after {limit} s; its log says why")));
@@ -215,7 +242,7 @@ pub async fn set_disable_on_error(
     on: bool,
 ) -> ActionResult {
     for ResolvedSubscription { plan, subscriber, .. } in subscriptions {
-        op.run_and_show_sql(subscriber, &sql::disable_on_error(&plan.name(), on)).await?;
+        op.run_apart_and_show_sql(subscriber, &sql::disable_on_error(&plan.name(), on)).await?;
     }
     Ok(OpOutput::Plain)
 }

@@ -1,6 +1,7 @@
 //! Several primaries that get each other's writes by logical replication.
 
 pub mod row_changes;
+pub mod schema_change;
 pub mod shared_rows;
 pub(crate) mod subscription_status;
 pub mod subscriptions;

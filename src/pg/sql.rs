@@ -7,11 +7,15 @@ use crate::model::Lsn;
 pub mod application;
 pub mod audit;
 pub mod compare;
+pub mod constraints;
+pub mod ddl;
 pub mod files;
 pub mod fingerprints;
+pub mod hold;
 pub mod rows;
 pub mod shared_rows;
 pub mod tables;
+pub mod waits;
 
 /// The lab's own superuser: samples, settings, failover.
 pub const CONTROL_ROLE: &str = "replab";
@@ -327,7 +331,8 @@ pub fn terminate_worker(subscription: &str) -> String {
         literal(subscription)
     )
 }
-pub(super) fn has_subscription(name: &str) -> String {
+/// A row if the subscription exists.
+pub fn has_subscription(name: &str) -> String {
     format!("SELECT subname::text FROM pg_subscription WHERE subname = {}", literal(name))
 }
 /// Makes a subscription receive its publisher's changes again from `to` on (manual, "Replication Progress Tracking"). It must be disabled.

@@ -19,6 +19,7 @@ const TOUCHES: &[(&str, &[&str])] = &[
     ("assets/eject", &["test/e2e::eject"]),
     ("src/report/eject", &["test/e2e::eject"]),
     ("src/drive", &["matrix/", "masters/", "chaos/"]),
+    ("src/drive/s", &["test/masters::", "test/e2e::cases"]),
     ("src/model", &["test/by_hand::", "matrix/", "chaos/", "oracle/"]),
     ("src/observe", &["test/detection::", "test/lab::locks", "test/lab::memory", "oracle/"]),
     ("src/drive/link/endpoints", &["oracle/", "test/e2e::applications"]),

@@ -1,5 +1,9 @@
 //! Writers of two groups that change the same rows, with faults between them, and an independent reader that counts what is lost.
 
+mod repairs;
+mod schemas;
+mod servers;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::support::harness::Harness;

@@ -8,7 +8,7 @@ use crate::model::primaries::subscriptions::ResolvedSubscription;
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::work::comparison::BenchTarget;
 use crate::pg::quote::ident;
-use crate::pg::sql::{compare, tables};
+use crate::pg::sql::{compare, ddl};
 use crate::runtime::Power;
 
 /// A rule to try; `min_standbys`: how many standbys it needs; `level`: the commits' `synchronous_commit`.
@@ -101,7 +101,7 @@ async fn measure_with_subscribers(comparing: &mut ComparisonRun<'_, impl Power>,
         }
         query_with_local_commit(lab, primary, &[compare::SHARE]).await?;
         for peer in peers {
-            query_with_local_commit(lab, &peer.node, &[&tables::refresh_publication(&peer.sender)]).await?;
+            query_with_local_commit(lab, &peer.node, &[&ddl::refresh_publication(&peer.sender)]).await?;
         }
         trial::measure_sync_rule(comparing, peers, CANDIDATES.len(), "on").await
     };
@@ -111,8 +111,7 @@ async fn measure_with_subscribers(comparing: &mut ComparisonRun<'_, impl Power>,
     for peer in peers {
         link::set_link_severed(lab, &peer.node, primary, false);
         undone = undone.and(
-            query_with_local_commit(lab, &peer.node, &[&tables::refresh_publication(&peer.sender), compare::DROP])
-                .await,
+            query_with_local_commit(lab, &peer.node, &[&ddl::refresh_publication(&peer.sender), compare::DROP]).await,
         );
     }
     let metrics = done?;

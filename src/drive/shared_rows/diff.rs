@@ -1,26 +1,29 @@
-//! Compares any table of two groups by fingerprints of its parts; only parts that differ are read row by row,
+//! Compares any tables of two groups by fingerprints of their parts; only parts that differ are read row by row,
 //! so memory stays bounded. Which server wrote a row is known only for the lab's own table (`shared_rows`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::future::join;
 use tokio::time::{Instant, sleep};
 
+use crate::drive::session::{self, Session};
 use crate::drive::shared_rows::MAX_ROWS_SHOWN;
 use crate::drive::shared_rows::markers::{self, DRAIN_TIMEOUT, DiffRounds};
-use crate::drive::shared_rows::tables::{self, TableSession, query_both};
-use crate::drive::{ActionResult, Context, Operation, Result};
-use crate::model::lab::messages::OpOutput;
-use crate::model::primaries::shared_rows::{DiffResult, OtherRowDifference, ReplicationPair};
-use crate::pg::sql::fingerprints::{self, Fingerprint, Slice};
-use crate::pg::sql::rows::TextRows;
+use crate::drive::shared_rows::tables::Catalogs;
+use crate::drive::{Context, Failure, Operation, Result};
+use crate::model::NodeName;
+use crate::model::primaries::shared_rows::{DiffResult, OtherRowDifference};
+use crate::pg::sql::fingerprints::{Fingerprint, SESSION, Slice};
+use crate::pg::sql::rows::{TextRows, decode_selected_rows};
+use crate::pg::sql::tables::Table;
 use crate::runtime::Nodes;
 
-/// The search ends after this many differing rows; the result then says "at least".
+/// `diff` ends the search after this many differing rows; the result then says "at least".
 const MAX_DIFFERENCES: u64 = 10_000;
 /// How long a part is read again while its rows keep changing.
 const REREAD_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long all parts that differ are read, together.
+/// How long `diff` reads the parts of a table that differ.
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Parts that are read at once while clients write.
 const PARTS_PER_BATCH: usize = 50;
@@ -33,123 +36,180 @@ type RowHashes = BTreeMap<i64, BTreeMap<i64, i64>>;
 /// The number of rows and the sum of their hashes, for each part.
 type PartChecksums = BTreeMap<usize, (u64, String)>;
 
-/// A comparison, with all that `resolve` needs to repair the table.
+/// The rows that differ in one table.
 pub struct TableDiff<'a> {
-    pub sides: [TableSession<'a>; 2],
+    pub table: &'a Table,
     pub fingerprint: Fingerprint,
     pub bounds: Vec<String>,
     /// The hashes of the keys that differ, by part.
     pub differing_keys: Vec<(usize, Vec<i64>)>,
+}
+
+/// A comparison of two servers.
+pub struct Comparison<'a, R: Nodes> {
+    pub op: &'a Operation<R>,
+    pub nodes: &'a [NodeName; 2],
+    /// Whether the writers are held for a repair: then it finds every difference, and doesn't pause.
+    pub is_held: bool,
     pub result: DiffResult,
 }
 
-/// Compares a table once all writes in flight have arrived.
-pub async fn diff_table(op: &Operation<impl Nodes>, pair: &ReplicationPair, table: &str) -> ActionResult {
-    let mut compared = compare_table_copies(op, pair, table).await?;
-    let differences = compared.first_differences().await?;
-    Ok(OpOutput::Diffed(DiffResult { other_tables: differences, ..compared.result }))
+/// Compares tables once all writes in flight have arrived. `selection`: see [`Catalogs::select`].
+pub async fn diff_tables(op: &Operation<impl Nodes>, nodes: &[NodeName; 2], selection: &str) -> Result<DiffResult> {
+    let tables = Catalogs::read(&op.lab, nodes).await?.select(selection)?;
+    let mut comparison = Comparison { op, nodes, is_held: false, result: DiffResult::default() };
+    let differing = comparison.compare(&tables).await?;
+    let mut result = comparison.result;
+    if tables.len() > 1 {
+        result.differing_tables = differing.iter().map(|diff| diff.table.name.clone()).collect();
+    }
+    let filtered = differing.iter().map(|diff| diff.table).filter(|table| !table.filters.is_empty());
+    result.notes.extend(filtered.map(|Table { name, .. }| {
+        format!("The publication has a row filter or column list for {name}, so its rows may differ on purpose")
+    }));
+    Ok(result)
 }
 
-pub async fn compare_table_copies<'a>(
-    op: &Operation<impl Nodes>,
-    pair: &'a ReplicationPair,
-    table: &str,
-) -> Result<TableDiff<'a>> {
-    let lab = &op.lab;
-    let (mut sides, shared) = tables::open_shared_table(lab, &pair.nodes, table).await?;
-    let key = sides[0].query(&fingerprints::primary_key_query(&shared.name)).await?;
-    let fingerprint = Fingerprint::new(&shared.name, &shared.columns, &key);
-    let bounds = sides[0].query(&fingerprint.part_bounds_query()).await?;
-    let bounds: Vec<String> = bounds.into_iter().filter_map(|row| row.into_iter().next()?).collect();
-    for node in &pair.nodes {
-        op.steps.record_sql(node, fingerprint.part_checksums_query(&bounds, &(0..bounds.len() + 1)));
+impl<R: Nodes> Comparison<'_, R> {
+    /// Counts the rows of these tables in the result, and returns the tables that differ.
+    pub async fn compare<'t>(&mut self, tables: &'t [Table]) -> Result<Vec<TableDiff<'t>>> {
+        let mut differing = Vec::new();
+        self.result.drained = wait_which_writes_arrive(&self.op.lab, self.nodes).await;
+        // Reading a lesson's table may call its functions: they get no more privileges than the lesson has.
+        for as_lesson in [false, true] {
+            let mut sides = Vec::new();
+            for table in tables.iter().filter(|table| table.is_lesson_owned == as_lesson) {
+                if self.result.drained != [true; 2] {
+                    return Ok(differing);
+                }
+                if sides.is_empty() {
+                    sides = session::open_all(&self.op.lab, self.nodes, as_lesson, SESSION).await?;
+                }
+                let diff = self.compare_table(&mut sides, table).await;
+                let diff = diff.map_err(|why| Failure(format!("not all rows of {} can be read: {why}", table.name)))?;
+                differing.extend(Some(diff).filter(|diff| !diff.differing_keys.is_empty()));
+            }
+        }
+        Ok(differing)
     }
-    let result = DiffResult { drained: wait_which_writes_arrive(lab, &sides).await, ..DiffResult::default() };
-    let mut compared = TableDiff { sides, fingerprint, bounds, differing_keys: Vec::new(), result };
-    if compared.result.drained == [true; 2] {
-        compared.compare_part_checksums(lab).await?;
-    }
-    Ok(compared)
-}
 
-impl TableDiff<'_> {
-    async fn compare_part_checksums(&mut self, lab: &Context<impl Nodes>) -> Result<()> {
+    async fn compare_table<'t>(&mut self, sides: &mut [Session], table: &'t Table) -> Result<TableDiff<'t>> {
+        let fingerprint = Fingerprint::new(table);
+        let bounds = decode_selected_rows(&sides[0].query(&fingerprint.part_bounds_query()).await?);
+        let bounds = bounds.ok_or_else(|| Failure("its keys are not valid text".to_owned()))?;
+        let bounds: Vec<String> = bounds.into_iter().flatten().flatten().collect();
+        if !self.is_held {
+            for node in self.nodes {
+                self.op.steps.record_sql(node, fingerprint.part_checksums_query(&bounds, &(0..bounds.len() + 1)));
+            }
+        }
+        let mut diff = TableDiff { table, fingerprint, bounds, differing_keys: Vec::new() };
+        let suspects = self.compare_part_checksums(sides, &diff).await?;
+        self.compare_rows(sides, &mut diff, suspects).await?;
+        self.add_first_differences(sides, &diff).await?;
+        Ok(diff)
+    }
+
+    /// The slices of the parts whose checksums differ.
+    async fn compare_part_checksums(
+        &mut self,
+        sides: &mut [Session],
+        diff: &TableDiff<'_>,
+    ) -> Result<Vec<(usize, Slice)>> {
         let (mut here, mut there) = (PartChecksums::new(), PartChecksums::new());
-        let at_once = if lab.has_write_load() { PARTS_PER_BATCH } else { usize::MAX };
+        let at_once = if self.op.lab.has_write_load() && !self.is_held { PARTS_PER_BATCH } else { usize::MAX };
         let mut took = Duration::ZERO;
-        for parts in self.fingerprint.part_batches(&self.bounds, at_once) {
+        for parts in diff.fingerprint.part_batches(&diff.bounds, at_once) {
             sleep(took * THROTTLE_FACTOR).await;
             let started = Instant::now();
-            let [mine, theirs] =
-                query_both(&mut self.sides, &self.fingerprint.part_checksums_query(&self.bounds, &parts)).await?;
-            here.extend(parse_part_checksums(&mine));
-            there.extend(parse_part_checksums(&theirs));
-            took = if at_once == PARTS_PER_BATCH { started.elapsed() } else { Duration::ZERO };
+            let both = session::query_all(sides, &diff.fingerprint.part_checksums_query(&diff.bounds, &parts)).await?;
+            here.extend(parse_part_checksums(&both[0]));
+            there.extend(parse_part_checksums(&both[1]));
+            took = started.elapsed();
         }
-        let parts: BTreeSet<usize> = here.keys().chain(there.keys()).copied().collect();
-        let (equal, suspects): (Vec<usize>, Vec<usize>) = parts.iter().partition(|n| here.get(n) == there.get(n));
-        let rows = |of: &PartChecksums, part| of.get(&part).map_or(0, |(count, _)| *count);
-        self.result.identical = equal.into_iter().map(|part| rows(&here, part)).sum();
-        let started = Instant::now();
-        for part in suspects {
-            let count = rows(&here, part).max(rows(&there, part)) / ROWS_PER_SLICE + 1;
-            for number in 0..count {
-                if self.result.differing >= MAX_DIFFERENCES || started.elapsed() > TOTAL_TIMEOUT {
+        let mut suspects = Vec::new();
+        for part in here.keys().chain(there.keys()).copied().collect::<BTreeSet<usize>>() {
+            let rows = [&here, &there].map(|of| of.get(&part).map_or(0, |(count, _)| *count));
+            if here.get(&part) == there.get(&part) {
+                self.result.identical += rows[0];
+            } else {
+                let count = rows[0].max(rows[1]) / ROWS_PER_SLICE + 1;
+                suspects.extend((0..count).map(|number| (part, Slice { number, count })));
+            }
+        }
+        Ok(suspects)
+    }
+
+    /// Reads these slices in rounds, with markers sent both ways in between, until each of their rows is known to be equal or not.
+    async fn compare_rows(
+        &mut self,
+        sides: &mut [Session],
+        diff: &mut TableDiff<'_>,
+        suspects: Vec<(usize, Slice)>,
+    ) -> Result<()> {
+        let mut pending: Vec<_> = suspects.into_iter().map(|(part, slice)| (part, slice, None)).collect();
+        let (started, mut unequal) = (Instant::now(), self.result.differing);
+        while !pending.is_empty() {
+            for (part, slice, readings) in std::mem::take(&mut pending) {
+                let is_first = readings.is_none();
+                if is_first && !self.is_held && (unequal >= MAX_DIFFERENCES || started.elapsed() > TOTAL_TIMEOUT) {
                     self.result.more = true;
-                    return Ok(());
+                    break;
                 }
-                self.compare_rows(lab, part, Slice { number, count }).await?;
+                let both =
+                    session::query_all(sides, &diff.fingerprint.row_hashes_query(&diff.bounds, part, slice)).await?;
+                let (mut here, mut there) = (parse_row_hashes(&both[0]), parse_row_hashes(&both[1]));
+                let keys: BTreeSet<i64> = here.keys().chain(there.keys()).copied().collect();
+                let mut rows: Vec<_> =
+                    keys.into_iter().map(|key| (key, here.remove(&key), there.remove(&key))).collect();
+                let identical = rows.extract_if(.., |(_, mine, theirs)| mine == theirs).count() as u64;
+                let mut readings = readings.unwrap_or_else(|| DiffRounds::with_time_limit(REREAD_TIMEOUT));
+                let changing = readings.drop_and_count_changing_rows(&mut rows, Clone::clone);
+                if !readings.is_finished(changing) {
+                    unequal += changing;
+                    pending.push((part, slice, Some(readings)));
+                    continue;
+                }
+                self.result.identical += identical;
+                self.result.differing += rows.len() as u64;
+                self.result.changing += changing;
+                if !rows.is_empty() {
+                    diff.differing_keys.push((part, rows.into_iter().map(|(key, ..)| key).collect()));
+                }
+            }
+            if !pending.is_empty() {
+                self.result.drained = wait_which_writes_arrive(&self.op.lab, self.nodes).await;
+                pending.retain(|_| self.result.drained == [true; 2]);
             }
         }
         Ok(())
     }
 
-    /// Reads a slice of a part until each of its rows is known to be equal or not.
-    async fn compare_rows(&mut self, lab: &Context<impl Nodes>, part: usize, slice: Slice) -> Result<()> {
-        let text = self.fingerprint.row_hashes_query(&self.bounds, part, slice);
-        let mut readings = DiffRounds::with_time_limit(REREAD_TIMEOUT);
-        loop {
-            let [mut here, mut there] = query_both(&mut self.sides, &text).await?.map(parse_row_hashes);
-            let keys: BTreeSet<i64> = here.keys().chain(there.keys()).copied().collect();
-            let mut rows: Vec<_> = keys.into_iter().map(|key| (key, here.remove(&key), there.remove(&key))).collect();
-            let identical = rows.extract_if(.., |(_, mine, theirs)| mine == theirs).count() as u64;
-            let moving = readings.drop_and_count_changing_rows(&mut rows, Clone::clone);
-            if readings.is_finished(moving) || wait_which_writes_arrive(lab, &self.sides).await != [true; 2] {
-                self.result.identical += identical;
-                self.result.differing += rows.len() as u64;
-                self.result.changing += moving;
-                if !rows.is_empty() {
-                    self.differing_keys.push((part, rows.into_iter().map(|(key, ..)| key).collect()));
-                }
-                return Ok(());
-            }
-        }
-    }
-
-    /// The texts of the first rows that differ.
-    async fn first_differences(&mut self) -> Result<Vec<OtherRowDifference>> {
-        let mut all = Vec::new();
-        for (part, keys) in &self.differing_keys {
-            let keys = &keys[..keys.len().min(MAX_ROWS_SHOWN - all.len())];
-            let both =
-                query_both(&mut self.sides, &self.fingerprint.row_texts_query(&self.bounds, *part, keys)).await?;
-            for key in keys {
-                let sides = both.each_ref().map(|rows| find_key_and_row_by_hash(rows, *key));
-                let key = sides.iter().flatten().map(|(key, _)| key.clone()).next().unwrap_or_default();
-                all.push(OtherRowDifference { key, sides: sides.map(|side| side.map(|(_, row)| row)) });
-            }
-            if all.len() >= MAX_ROWS_SHOWN {
+    /// Adds the texts of the first rows that differ to the result.
+    async fn add_first_differences(&mut self, sides: &mut [Session], diff: &TableDiff<'_>) -> Result<()> {
+        let shown = &mut self.result.other_tables;
+        for (part, keys) in &diff.differing_keys {
+            let keys = &keys[..keys.len().min(MAX_ROWS_SHOWN - shown.len())];
+            if keys.is_empty() {
                 break;
             }
+            let both = session::query_all(sides, &diff.fingerprint.row_texts_query(&diff.bounds, *part, keys)).await?;
+            for key in keys {
+                let sides = [0, 1].map(|side| find_key_and_row_by_hash(&both[side], *key));
+                let key = sides.iter().flatten().map(|(key, _)| key.clone()).next().unwrap_or_default();
+                let sides = sides.map(|side| side.map(|(_, row)| row));
+                shown.push(OtherRowDifference { table: diff.table.name.clone(), key, sides });
+            }
         }
-        Ok(all)
+        Ok(())
     }
 }
 
 /// For each side, whether its writes have reached the other.
-async fn wait_which_writes_arrive(lab: &Context<impl Nodes>, [a, b]: &[TableSession<'_>; 2]) -> [bool; 2] {
-    let there = markers::wait_until_writes_arrive(lab, a.name, b.name, DRAIN_TIMEOUT).await.is_ok();
-    [there, markers::wait_until_writes_arrive(lab, b.name, a.name, DRAIN_TIMEOUT).await.is_ok()]
+async fn wait_which_writes_arrive(lab: &Context<impl Nodes>, [a, b]: &[NodeName; 2]) -> [bool; 2] {
+    let arrive = |from, to| markers::wait_until_writes_arrive(lab, from, to, DRAIN_TIMEOUT);
+    let (there, back) = join(arrive(a, b), arrive(b, a)).await;
+    [there.is_ok(), back.is_ok()]
 }
 
 fn parse_part_checksums(rows: &TextRows) -> PartChecksums {
@@ -160,7 +220,7 @@ fn parse_part_checksums(rows: &TextRows) -> PartChecksums {
     rows.iter().filter_map(part).collect()
 }
 
-fn parse_row_hashes(rows: TextRows) -> RowHashes {
+fn parse_row_hashes(rows: &TextRows) -> RowHashes {
     let mut all = RowHashes::new();
     for row in rows {
         let numbers: Vec<i64> = row.iter().flatten().filter_map(|number| number.parse().ok()).collect();

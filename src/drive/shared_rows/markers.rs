@@ -30,7 +30,7 @@ pub async fn wait_until_writes_arrive(
     })
     .await?
     {
-        return Err(Failure(format!("writes of {from} did not arrive within {} s", limit.as_secs())));
+        return Err(Failure(format!("writes of {from} did not arrive at {to} within {} s", limit.as_secs())));
     }
     Ok(())
 }

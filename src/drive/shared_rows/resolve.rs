@@ -1,52 +1,224 @@
-//! Gives two servers the same rows of any table. The lab's own rows, and replication that has stopped over them, are repaired in `shared_rows`.
+//! Gives two servers the same rows. It holds the writers, finds the rows that differ, and replaces only these, each in the table that holds it.
+//! That is one transaction, which isn't replicated. Foreign keys don't cascade in it; they are checked before it commits.
 
-use crate::drive::shared_rows::diff::{self, TableDiff};
-use crate::drive::shared_rows::tables;
-use crate::drive::{ActionResult, Failure, Operation};
-use crate::model::primaries::shared_rows::ReplicationPair;
-use crate::pg::sql::fingerprints::SESSION;
-use crate::pg::sql::shared_rows;
+use std::collections::BTreeSet;
+
+use tokio::time::Instant;
+
+use crate::drive::session::{self, LOCK_PATIENCE, Session};
+use crate::drive::shared_rows::diff::{Comparison, TableDiff};
+use crate::drive::shared_rows::hold::Hold;
+use crate::drive::shared_rows::tables::{Catalogs, select_rows};
+use crate::drive::shared_rows::{peer_servers_of, read_rows_of_both_sides, wait_for_mutual_replication};
+use crate::drive::{Failure, Operation, Result};
+use crate::model::basics::text::joined;
+use crate::model::primaries::shared_rows::{DiffResult, ReplicationPair};
+use crate::pg::sql::rows::{RowSelection, TextRows, decode_selected_rows};
+use crate::pg::sql::tables::Table;
+use crate::pg::sql::{self, constraints, fingerprints, shared_rows};
 use crate::runtime::Nodes;
 
-/// `keep`: the server whose rows stay, 0 or 1.
-pub async fn resolve_table_differences(
-    op: &Operation<impl Nodes>,
-    pair: &ReplicationPair,
-    winning_side: usize,
-    table: &str,
-) -> ActionResult {
-    let (_, shared) = tables::open_shared_table(&op.lab, &pair.nodes, table).await?;
-    if !shared.columns.has_key {
-        let why = "it has no primary key, so its rows can't be matched";
-        return Err(Failure(format!("{} can't be repaired row by row: {why}", shared.name)));
+/// Longer statements are left out of the steps.
+const MAX_SHOWN_SQL_BYTES: usize = 20_000;
+
+/// A repair of two servers' copies.
+pub struct Repair<'a, R: Nodes> {
+    pub op: &'a Operation<R>,
+    pub pair: &'a ReplicationPair,
+    /// The server whose rows stay: 0 or 1.
+    pub keep: usize,
+    /// See [`Catalogs::select`].
+    pub selection: &'a str,
+    /// Whether replication has stopped, and rows of the selected table may be the cause. Only for `replab.items`.
+    pub is_blocked: bool,
+}
+
+/// A constraint that PostgreSQL doesn't enforce during the repair.
+struct Constraint {
+    name: String,
+    /// Its table, and the one that it references.
+    tables: [String; 2],
+    /// A query for the keys that violate it.
+    violations: String,
+}
+
+impl<R: Nodes> Repair<'_, R> {
+    /// Returns sentences about what it could not clean up.
+    pub async fn run(&self) -> Result<Vec<String>> {
+        let catalogs = Catalogs::read(&self.op.lab, &self.pair.nodes).await?;
+        let tables = catalogs.select(self.selection)?;
+        let mut hold = Hold::prepare(&self.op.lab, &self.pair.nodes).await?;
+        let repaired = self.run_under(&mut hold, &catalogs, &tables).await;
+        let leftovers = hold.remove().await;
+        match repaired {
+            Ok(()) => Ok(leftovers),
+            Err(Failure(why)) => Err(Failure(joined([why].into_iter().chain(leftovers), ". "))),
+        }
     }
-    let TableDiff { mut sides, fingerprint: print, bounds, differing_keys: odd, result: found } =
-        diff::compare_table_copies(op, pair, table).await?;
-    if found.drained != [true; 2] {
-        let [a, b] = &pair.nodes;
-        return Err(Failure(format!(
-            "nothing was changed: writes between {a} and {b} have not all arrived. If one of them can't apply a change, `skip` skips \
-             it; then run `resolve` again"
-        )));
+
+    async fn run_under(&self, hold: &mut Hold, catalogs: &Catalogs<'_>, tables: &[Table]) -> Result<()> {
+        let unchanged = |why: Failure| Failure(format!("nothing was changed: {why}"));
+        let mut held: BTreeSet<&str> = tables.iter().map(|table| table.name.as_str()).collect();
+        let constraints = self.read_constraints(&held).await.map_err(unchanged)?;
+        for name in constraints.iter().flat_map(|constraint| &constraint.tables) {
+            held.insert(name);
+            held.extend(catalogs.tables_holding_rows_of(name));
+        }
+        // A lesson's table may call its functions: they get no more privileges than the lesson has.
+        let as_lesson = held.iter().any(|name| catalogs.is_lesson_owned(name));
+        let (held, deadline): (Vec<&str>, _) = (held.into_iter().collect(), Instant::now() + LOCK_PATIENCE);
+        while let Err(failure) = hold.stop_writers(&held).await {
+            session::pause_if_locked(failure, deadline).await.map_err(unchanged)?;
+        }
+        if !self.is_blocked {
+            return self.replace_differing_rows(tables, &constraints, as_lesson).await.map_err(unchanged);
+        }
+        for table in tables {
+            self.unblock_replication(table).await?;
+        }
+        let replaced = self.replace_differing_rows(tables, &constraints, as_lesson).await;
+        replaced.map_err(|why| Failure(format!("replication continues, but each server keeps its own rows: {why}")))
     }
-    // Another row may have the same value in a unique column there: so all rows are deleted before any is inserted.
-    let (mut deletes, mut inserts) = (Vec::new(), Vec::new());
-    for (part, keys) in &odd {
-        let rows = shared.select_rows_where(print.key_hash_condition(&bounds, *part, keys));
-        let kept = sides[winning_side].fetch_rows(&rows).await?;
-        deletes.push(rows.delete_sql());
-        inserts.push(rows.insert_sql(&kept));
+
+    async fn read_constraints(&self, tables: &BTreeSet<&str>) -> Result<Vec<Constraint>> {
+        let query = constraints::unenforced_on(&tables.iter().copied().collect::<Vec<_>>());
+        let rows = session::run_apart(&self.op.lab, &self.pair.nodes[1 - self.keep], &query).await?;
+        let parse = |row: Vec<Option<String>>| {
+            let [name, table, referenced, violations] = row.try_into().ok()?;
+            Some(Constraint { name: name?, tables: [table?, referenced?], violations: violations? })
+        };
+        let all: Option<Vec<Constraint>> = rows.into_iter().map(parse).collect();
+        all.ok_or_else(|| Failure("the constraints can't be read".to_owned()))
     }
-    if !deletes.is_empty() {
-        deletes.extend(inserts.into_iter().filter(|text| !text.is_empty()));
-        let text = deletes.join("; ");
-        // With a lesson's rights: the table's types may call functions that the lesson created.
-        let text = if shared.is_lesson_owned { shared_rows::run_with_lesson_privileges(&text) } else { text };
-        // Keys are found by their text, so the session needs the same settings as during the comparison.
-        let text = format!("{SESSION}; {text}");
-        let other = &pair.nodes[1 - winning_side];
-        op.steps.record_sql(other, shared_rows::without_replication(&text));
-        op.lab.control_connection(other)?.execute_without_replication(&text).await?;
+
+    async fn replace_differing_rows(
+        &self,
+        tables: &[Table],
+        constraints: &[Constraint],
+        as_lesson: bool,
+    ) -> Result<()> {
+        let (lab, nodes) = (&self.op.lab, &self.pair.nodes);
+        let mut comparison = Comparison { op: self.op, nodes, is_held: true, result: DiffResult::default() };
+        let differing = comparison.compare(tables).await?;
+        if comparison.result.drained != [true; 2] {
+            let [a, b] = nodes;
+            return Err(Failure(format!(
+                "writes between {a} and {b} have not all arrived. If one of them can't apply a change, `skip` skips it; then run `resolve` again"
+            )));
+        }
+        if differing.is_empty() {
+            return Ok(());
+        }
+        // Two rows may have swapped the values of a unique column: so all are deleted before any is inserted.
+        let (mut deletes, mut inserts) = (Vec::new(), Vec::new());
+        let mut source = Session::open(lab, &nodes[self.keep], as_lesson).await?;
+        source.query(fingerprints::SESSION).await?;
+        for TableDiff { table, fingerprint, bounds, differing_keys } in &differing {
+            require_repairable(table)?;
+            for (part, keys) in differing_keys {
+                let rows = select_rows(table, fingerprint.key_hash_condition(bounds, *part, keys));
+                deletes.push(rows.delete_sql());
+                inserts.push(rows.insert_sql(&fetch_rows(&mut source, &rows).await?));
+            }
+        }
+        let text = joined(deletes.iter().chain(&inserts).filter(|text| !text.is_empty()), "; ");
+        let other = std::slice::from_ref(&nodes[1 - self.keep]);
+        let mut sessions = Hold::open_unreplicated_sessions(lab, other, as_lesson, true).await?;
+        let target = &mut sessions[0];
+        target.query("BEGIN").await?;
+        let before = read_violations(target, constraints).await?;
+        self.run_and_show(target, &text).await?;
+        if let Some((number, key)) = read_violations(target, constraints).await?.difference(&before).next() {
+            return Err(self.describe_violation(&constraints[*number], key));
+        }
+        target.query("COMMIT").await.map(drop)
     }
-    diff::diff_table(op, pair, table).await
+
+    fn describe_violation(&self, Constraint { name, tables, .. }: &Constraint, key: &str) -> Failure {
+        let (kept, other) = (&self.pair.nodes[self.keep], &self.pair.nodes[1 - self.keep]);
+        let together = if tables[0] == tables[1] {
+            String::new()
+        } else {
+            format!("Name both tables, as `{}`, to repair them together. Or ", tables.join(","))
+        };
+        let advice = if together.is_empty() { "Correct" } else { "correct" };
+        Failure(format!("on {other}, the key {key} would violate {name}. {together}{advice} the rows on {kept} first"))
+    }
+
+    /// Lets changes arrive that clash with rows of `replab.items`: the rows are taken out on both sides until then, and put back. Those that differ
+    /// go first. The others follow if that doesn't help: a third server may have sent the row that a change clashes with.
+    async fn unblock_replication(&self, items: &Table) -> Result<()> {
+        let (lab, sides) = (&self.op.lab, peer_servers_of(&self.op.lab, self.pair)?);
+        let rows = read_rows_of_both_sides(lab, &self.pair.nodes).await?;
+        let (differing, identical): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row.sides[0] != row.sides[1]);
+        let mut sessions = Hold::open_unreplicated_sessions(lab, &self.pair.nodes, items.is_lesson_owned, true).await?;
+        let (mut restores, mut arrived) = ([Vec::new(), Vec::new()], Ok(()));
+        for (round, rows) in [differing, identical].into_iter().enumerate() {
+            if rows.is_empty() && (round == 0 || arrived.is_err()) {
+                continue;
+            }
+            let rows =
+                select_rows(items, shared_rows::ids_condition(&rows.iter().map(|row| row.id).collect::<Vec<_>>()));
+            arrived = async {
+                for ((session, side), restore) in sessions.iter_mut().zip(&sides).zip(&mut restores) {
+                    let own = fetch_rows(session, &rows).await?;
+                    restore.insert(0, rows.delete_sql());
+                    restore.push(rows.insert_sql(&own));
+                    self.run_and_show(session, &rows.delete_sql()).await?;
+                    // `disable_on_error` may have disabled it.
+                    session::run_apart(lab, side.name, &sql::enable_subscription(side.subscription, true)).await?;
+                }
+                wait_for_mutual_replication(lab, self.pair).await
+            }
+            .await;
+            if arrived.is_ok() {
+                break;
+            }
+        }
+        let texts = restores.map(|restore| restore.join("; "));
+        let restoring = sessions.iter_mut().zip(&texts).map(|(session, text)| self.run_and_show(session, text));
+        session::all_or_first_error(restoring).await.map_err(|why| {
+            Failure(format!(
+                "rows of {} were taken out, and could not be put back: {why}. The steps show them",
+                items.name
+            ))
+        })?;
+        arrived
+    }
+
+    async fn run_and_show(&self, session: &mut Session, text: &str) -> Result<()> {
+        if text.len() <= MAX_SHOWN_SQL_BYTES {
+            self.op.steps.record_sql(&session.node, shared_rows::without_replication(text));
+        } else {
+            self.op
+                .steps
+                .record_note(format!("{}: rows are deleted and inserted, under a replication origin", session.node));
+        }
+        session.query(text).await.map(drop)
+    }
+}
+
+fn require_repairable(table: &Table) -> Result<()> {
+    let why = if table.key.is_empty() && !table.matches_whole_rows {
+        "it has no primary key or replica identity, so its rows can't be matched"
+    } else if !table.filters.is_empty() {
+        "the publication has a row filter or column list for it, so its rows may differ on purpose"
+    } else {
+        return Ok(());
+    };
+    Err(Failure(format!("{} can't be repaired row by row: {why}. Change its rows with `sql`", table.name)))
+}
+
+async fn fetch_rows(session: &mut Session, rows: &RowSelection) -> Result<TextRows> {
+    let answer = session.query(&rows.select_sql()).await?;
+    decode_selected_rows(&answer).ok_or_else(|| Failure(format!("{}: its rows could not be read", session.node)))
+}
+
+/// The keys that violate these constraints, each with its constraint's index. Apply workers skip the same checks, so there may be some already.
+async fn read_violations(session: &mut Session, constraints: &[Constraint]) -> Result<BTreeSet<(usize, String)>> {
+    let mut all = BTreeSet::new();
+    for (number, constraint) in constraints.iter().enumerate() {
+        all.extend(session.column(&constraint.violations).await?.into_iter().map(|key| (number, key)));
+    }
+    Ok(all)
 }

@@ -1,119 +1,94 @@
-//! Reads a table that two servers have, in a separate session on each.
+//! Finds the tables that `diff` and `resolve` are about, in the catalogs of two servers.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeSet;
 
-use futures_util::future::try_join;
-
+use crate::drive::session::{self, Session};
 use crate::drive::{Context, Failure, Result};
 use crate::model::NodeName;
-use crate::pg::console::{Console, Privileges, QueryLimits};
-use crate::pg::sql::fingerprints::SESSION;
-use crate::pg::sql::rows::{self, TextRows};
-use crate::pg::sql::tables::{self, TableDefinition};
+use crate::model::basics::text::joined;
+use crate::model::primaries::shared_rows::ALL_TABLES;
+use crate::pg::sql::rows::RowSelection;
+use crate::pg::sql::tables::{self, Table, Tables, tables_holding_rows_of};
 use crate::runtime::Nodes;
 
-const QUERY_TIMEOUT: Duration = Duration::from_mins(2);
-/// The most characters of a value that is only compared or shown.
-const MAX_VALUE_CHARS: usize = 300;
-
-pub struct TableSession<'a> {
-    pub name: &'a NodeName,
-    console: Console,
+pub async fn read_tables(session: &mut Session) -> Result<Tables> {
+    let rows = session.query(tables::ALL).await?;
+    tables::parse_tables(&rows).map_err(|why| Failure(format!("{}: its catalogs can't be read: {why}", session.node)))
 }
 
-impl TableSession<'_> {
-    /// Rows to compare or show: long values are cut.
-    pub async fn query(&mut self, query_sql: &str) -> Result<TextRows> {
-        self.query_with_value_limit(query_sql, MAX_VALUE_CHARS).await
-    }
-
-    /// Whole rows, to write them to another server.
-    pub async fn fetch_rows(&mut self, rows: &rows::RowSelection) -> Result<TextRows> {
-        let answer = self.query_with_value_limit(&rows.select_sql(), usize::MAX).await?;
-        rows::decode_selected_rows(&answer).ok_or_else(|| Failure(format!("{}: its rows could not be read", self.name)))
-    }
-
-    async fn query_with_value_limit(&mut self, query_sql: &str, max_value_len: usize) -> Result<TextRows> {
-        let answer = self
-            .console
-            .run(query_sql, QueryLimits { rows: usize::MAX, value: max_value_len, time: QUERY_TIMEOUT })
-            .await?;
-        match answer.results() {
-            Ok(mut results) => Ok(results.pop().unwrap_or_default()),
-            Err(Some(error)) => Err(Failure(format!("{}: {}", self.name, error.message))),
-            Err(None) => Err(Failure(format!("{} did not answer within 2 min", self.name))),
-        }
-    }
-}
-
-/// A table as both servers have it.
-#[derive(Clone, Debug)]
-pub struct SharedTable {
-    /// Its full name, quoted where necessary.
-    pub name: String,
-    pub columns: TableDefinition,
-    pub is_lesson_owned: bool,
-}
-
-impl SharedTable {
-    pub fn select_rows_where(&self, sql_condition: String) -> rows::RowSelection {
-        let columns = self.columns.column_names().into_iter().map(str::to_owned).collect();
-        rows::RowSelection { table: self.name.clone(), columns, condition: sql_condition }
-    }
-}
-
-/// Opens a session on both servers, and looks for a table that both have with the same columns.
-pub async fn open_shared_table<'a>(
-    lab: &Context<impl Nodes>,
+/// The tables of two servers.
+pub struct Catalogs<'a> {
     nodes: &'a [NodeName; 2],
-    table: &str,
-) -> Result<([TableSession<'a>; 2], SharedTable)> {
-    let open =
-        |rights| try_join(open_table_session(lab, &nodes[0], rights), open_table_session(lab, &nodes[1], rights));
-    let mut sessions = open(Privileges::Owner).await?.into();
-    let shared = find_shared_table(&mut sessions, table).await?;
-    if shared.is_lesson_owned {
-        // The table's types may call functions: they get no more rights than the lesson has.
-        sessions = open(Privileges::Lesson(&lab.passwords.lesson)).await?.into();
+    tables: Vec<Tables>,
+}
+
+impl<'a> Catalogs<'a> {
+    pub async fn read(lab: &Context<impl Nodes>, nodes: &'a [NodeName; 2]) -> Result<Self> {
+        let each =
+            nodes.iter().map(|node| async move { read_tables(&mut Session::open(lab, node, false).await?).await });
+        Ok(Self { nodes, tables: session::all_or_first_error(each).await? })
     }
-    Ok((sessions, shared))
-}
 
-async fn open_table_session<'a>(
-    lab: &Context<impl Nodes>,
-    name: &'a NodeName,
-    rights: Privileges<'_>,
-) -> Result<TableSession<'a>> {
-    let mut session =
-        TableSession { name, console: lab.control_connection(name)?.open_console(rights, QUERY_TIMEOUT).await? };
-    session.query(SESSION).await?;
-    Ok(session)
-}
+    /// The tables that hold the rows of those in `selection`: names with commas between them, or [`ALL_TABLES`]. Each has what is true of it on
+    /// both servers. An error if one of them is missing on a server, or has other columns there.
+    pub fn select(&self, selection: &str) -> Result<Vec<Table>> {
+        let mut names = BTreeSet::new();
+        if selection == ALL_TABLES {
+            let published = self.tables.iter().flat_map(Tables::values).filter(|table| table.is_published);
+            names.extend(published.filter(|table| table.holds_rows).map(|table| table.name.as_str()));
+        } else if let Some(name) = self.full_name(selection) {
+            names = self.tables_holding_rows_of(name);
+        } else {
+            for name in selection.split(',') {
+                names.extend(self.tables_holding_rows_of(self.full_name(name).ok_or_else(|| self.missing(0, name))?));
+            }
+        }
+        names.into_iter().map(|name| self.common_table(name)).collect()
+    }
 
-pub async fn query_both([a, b]: &mut [TableSession<'_>; 2], text: &str) -> Result<[TextRows; 2]> {
-    Ok(try_join(a.query(text), b.query(text)).await?.into())
-}
+    /// The table with this full name, its partitions and its inheritance children, on either server.
+    pub fn tables_holding_rows_of(&self, name: &str) -> BTreeSet<&str> {
+        self.tables.iter().filter_map(|all| Some(tables_holding_rows_of(all, all.get(name)?))).flatten().collect()
+    }
 
-async fn find_shared_table(sessions: &mut [TableSession<'_>; 2], table: &str) -> Result<SharedTable> {
-    let [here, there] = query_both(sessions, tables::ALL).await?.map(|rows| tables::parse_table_definitions(&rows));
-    let [a, b] = sessions.each_ref().map(|session| session.name);
-    let names = [table.to_owned(), format!("public.{table}"), format!("replab.{table}")];
-    let full = names.iter().find(|name| here.contains_key(*name)).unwrap_or(&names[0]);
-    let find = |name: &NodeName, mut all: BTreeMap<String, TableDefinition>| {
-        all.remove(full).ok_or_else(|| {
-            let known: Vec<&str> = all.keys().map(String::as_str).collect();
-            Failure(format!("{name} has no ordinary table {full}; it has {}", known.join(", ")))
+    pub fn is_lesson_owned(&self, name: &str) -> bool {
+        self.tables.iter().any(|all| all.get(name).is_some_and(|table| table.is_lesson_owned))
+    }
+
+    fn full_name(&self, name: &str) -> Option<&str> {
+        let candidates = [name.to_owned(), format!("public.{name}"), format!("replab.{name}")];
+        let found = candidates.iter().find_map(|name| self.tables.iter().find_map(|all| all.get(name)));
+        found.map(|table| table.name.as_str())
+    }
+
+    fn missing(&self, side: usize, name: &str) -> Failure {
+        let known = joined(self.tables[side].keys(), ", ");
+        Failure(format!("{} has no ordinary table {name}; it has {known}", self.nodes[side]))
+    }
+
+    fn common_table(&self, name: &str) -> Result<Table> {
+        let on = |side: usize| {
+            self.tables[side].get(name).filter(|table| table.holds_rows).ok_or_else(|| self.missing(side, name))
+        };
+        let (mine, theirs) = (on(0)?, on(1)?);
+        let [here, there] = [mine, theirs].map(|table| BTreeSet::from_iter(table.column_names()));
+        if let Some(column) = here.symmetric_difference(&there).next() {
+            let [a, b] = self.nodes;
+            let (has, lacks) = if here.contains(column) { (a, b) } else { (b, a) };
+            return Err(Failure(format!("{name} has the column {column} on {has}, not on {lacks}")));
+        }
+        Ok(Table {
+            // A server without the key may have NULLs in its columns.
+            key: if mine.key == theirs.key { mine.key.clone() } else { Vec::new() },
+            filters: &mine.filters | &theirs.filters,
+            is_lesson_owned: self.is_lesson_owned(name),
+            ..mine.clone()
         })
-    };
-    let (mine, theirs) = (find(a, here)?, find(b, there)?);
-    let names =
-        |table: &TableDefinition| table.columns.iter().map(|column| column.name.clone()).collect::<BTreeSet<_>>();
-    let (mine_has, theirs_has) = (names(&mine), names(&theirs));
-    if let Some(column) = mine_has.symmetric_difference(&theirs_has).next() {
-        let (has, lacks) = if mine_has.contains(column) { (a, b) } else { (b, a) };
-        return Err(Failure(format!("{full} has the column {column} on {has}, not on {lacks}")));
     }
-    let is_lesson_owned = mine.is_lesson_owned || theirs.is_lesson_owned;
-    Ok(SharedTable { name: full.clone(), columns: mine, is_lesson_owned })
+}
+
+/// The whole rows of a table that meet a condition.
+pub fn select_rows(table: &Table, condition: String) -> RowSelection {
+    let columns = table.columns.iter().map(|column| column.name.clone()).collect();
+    RowSelection { table: table.name.clone(), columns, condition }
 }

@@ -1,33 +1,40 @@
-//! Changes of tables that all groups share. Logical replication sends rows and no DDL, and a server stops at a row that
-//! doesn't fit its table. So the change is tried and rolled back first; then all servers commit it together ([`one_commit`]).
+//! Changes the schema of all primaries. Logical replication sends rows and no DDL, and a subscriber stops at a row that doesn't fit its table.
+//!
+//! 1. Hold the writers of the tables that the change touches, and wait until their rows have arrived everywhere.
+//! 2. Run the change in a transaction on each server, under a replication origin, so that its row changes aren't sent to the others.
+//! 3. Compare definitions, publications and rows within these transactions (`comparison`).
+//! 4. Commit on all servers or on none, refresh the subscriptions, and let the writers continue.
+//!
+//! The statement is never parsed: its locks and the catalogs show what it touches. So the first attempt holds no table, and is rolled back if it
+//! touched any.
 
-mod coordinated_commit;
+mod comparison;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
-use tokio::time::{Instant, sleep};
+use futures_util::future::{join_all, try_join_all};
+use tokio::time::Instant;
 
+use crate::drive::session::{self, LOCK_PATIENCE, Session};
+use crate::drive::shared_rows::hold::Hold;
 use crate::drive::shared_rows::markers;
+use crate::drive::shared_rows::tables::read_tables;
 use crate::drive::{ActionResult, Failure, Operation, Result};
 use crate::model::NodeName;
+use crate::model::basics::text::joined;
 use crate::model::lab::messages::OpOutput;
+use crate::model::primaries::schema_change::SchemaChange;
 use crate::model::primaries::subscriptions::ResolvedSubscription;
-use crate::pg::console::{Console, QueryLimits};
-use crate::pg::sql::rows::TextRows;
-use crate::pg::sql::tables::{self, ColumnDefinition, PublishedTables, TableDefinition};
+use crate::pg::sql::tables::Table;
+use crate::pg::sql::{ddl, hold, shared_rows, waits};
 use crate::runtime::Nodes;
+use comparison::{Attempt, ServerChange, Snapshot};
 
 /// Even a busy server's last rows arrive within this.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(15);
-/// An answer has a row for each column of each table.
-const LIMITS: QueryLimits = QueryLimits { rows: 10_000, value: 2_000, time: Duration::from_secs(20) };
-const LOCK_TIMEOUT: Duration = Duration::from_secs(20);
-/// The pause between two tries. Clients continue meanwhile: during a try all of them wait behind the DDL that waits for the lock.
-const LOCK_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// A change of tables, and the servers that get it.
+/// A schema change, and the servers that get it.
 pub struct Ddl<'a, R: Nodes> {
     pub op: &'a Operation<R>,
     pub text: &'a str,
@@ -35,193 +42,250 @@ pub struct Ddl<'a, R: Nodes> {
     pub nodes: &'a [NodeName],
     /// The subscriptions between them.
     pub placed: &'a [ResolvedSubscription],
-    /// Whether it runs with a lesson's rights.
+    /// Whether it runs with a lesson's privileges.
     pub lesson: bool,
 }
 
-type Tables = BTreeMap<String, TableDefinition>;
+/// A change that all servers have run, and none has committed.
+struct Prepared {
+    report: SchemaChange,
+    /// The subscriptions that lack one of its tables.
+    outdated: Vec<ResolvedSubscription>,
+    transaction_ids: Vec<String>,
+}
 
 impl<R: Nodes> Ddl<'_, R> {
     pub async fn apply_to_all(&self) -> ActionResult {
-        let before = self.read_tables_of_each_node().await?;
-        let (Some(node), Some(first)) = (self.nodes.first(), before.first()) else {
-            return Err(Failure("no groups share tables".to_owned()));
-        };
-        let tried = async {
-            let after = self.preview_tables_after_change(node, first).await?;
-            require_keys_on_published(first, &after)?;
-            self.check_new_columns(first, &after).await?;
-            self.wait_for_subscribers().await?;
-            Ok(incompatible_tables(first, &after))
-        };
-        let broken = tried.await.map_err(note_nothing_changed)?;
-        coordinated_commit::commit_on_all_nodes(self, &broken).await?;
-        let published = self.publish_tables(&before).await;
-        coordinated_commit::unblock_writes(self, &broken).await?;
-        published?;
-        self.wait_for_subscribers().await.map_err(|why| Failure(format!("every server has the change, but {why}")))?;
-        Ok(OpOutput::Plain)
-    }
-
-    async fn publish_tables(&self, before: &[Tables]) -> Result<()> {
-        let publish = tables::publish(&tables_to_publish(before, &self.read_tables_of_each_node().await?));
-        let mut statements: Vec<_> = self.nodes.iter().map(|node| (node, publish.clone())).collect();
-        statements
-            .extend(self.placed.iter().map(|one| (&one.subscriber, tables::refresh_publication(&one.plan.name()))));
-        for (node, text) in statements {
-            self.op.steps.record_sql(node, &text);
-            self.op.lab.control_connection(node)?.with_long_timeout().execute(&text).await?;
+        let mut hold = Hold::prepare(&self.op.lab, self.nodes).await.map_err(nothing_changed)?;
+        let result = self.apply_under(&mut hold).await;
+        let leftovers = hold.remove().await;
+        match result {
+            Ok(report) => Ok(OpOutput::SchemaChanged(SchemaChange { leftovers, ..report })),
+            Err(Failure(why)) => Err(Failure(joined([why].into_iter().chain(leftovers), ". "))),
         }
-        Ok(())
     }
 
-    /// Waits until every subscriber has all that its publisher has written by now.
-    async fn wait_for_subscribers(&self) -> Result<()> {
-        let all = self.placed.iter().map(|one| {
-            markers::wait_until_writes_arrive(&self.op.lab, &one.publisher, &one.subscriber, ARRIVAL_TIMEOUT)
-        });
-        try_join_all(all).await.map(drop)
+    async fn apply_under(&self, hold: &mut Hold) -> Result<SchemaChange> {
+        let sessions = Hold::open_unreplicated_sessions(&self.op.lab, self.nodes, self.lesson, false);
+        let mut sessions = sessions.await.map_err(nothing_changed)?;
+        let prepared = self.prepare(hold, &mut sessions).await.map_err(nothing_changed)?;
+        self.commit(&mut sessions, &prepared).await?;
+        self.refresh_subscriptions(&prepared.outdated).await?;
+        Ok(prepared.report)
     }
 
-    /// The tables as they would be after the change. An error where it can't run on each server separately, with an alternative that works.
-    async fn preview_tables_after_change(&self, node: &NodeName, before: &Tables) -> Result<Tables> {
-        let mut results =
-            self.run_retrying_on_lock(node, &tables::dry_run(self.text)).await.map_err(|Failure(why)| {
-                // This SQLSTATE has other causes, too; it only chooses a hint here.
-                let is_transaction =
-                    why.contains(tables::FEATURE_NOT_SUPPORTED) && why.contains("transaction commands");
-                let hint = ". Leave BEGIN and COMMIT out: on each server it is one transaction";
-                Failure(if is_transaction { why + hint } else { why })
-            })?;
-        let mut written = results.first().into_iter().flatten().filter_map(|row| row.first()?.as_ref());
-        if let Some(name) = written.find(|name| before.get(*name).is_some_and(|table| table.published)) {
-            return Err(Failure(format!(
-                "the statement changes rows of {name}. These rows are replicated, so every server would get the change twice. Run it on one server: `sql {node} ...`"
-            )));
-        }
-        Ok(tables::parse_table_definitions(&results.pop().unwrap_or_default()))
-    }
-
-    /// An error where each server would fill a new column with other values: `DEFAULT now()`, a random one, a sequence.
-    async fn check_new_columns(&self, before: &Tables, after: &Tables) -> Result<()> {
-        for (name, old) in before.iter().filter(|(_, table)| table.published) {
-            let Some(table) = after.get(name) else { continue };
-            let new = table.columns.iter().filter(|column| column.has_default && is_new_column(column, old));
-            let new: Vec<&str> = new.map(|column| column.name.as_str()).collect();
-            if new.is_empty() {
-                continue;
-            }
-            let filled = self.run_on_each(&tables::new_column_values(self.text, name, &new)).await?;
-            let filled: TextRows = filled.into_iter().filter_map(|mut rows| rows.pop()).collect();
-            for (column, at) in new.iter().zip((0..).step_by(3)) {
-                let all = filled.iter().filter_map(|row| row.get(at..at + 3));
-                // Without rows there is nothing to fill.
-                let all: Vec<_> = all.filter(|ends| ends[0].is_some() || ends[1].is_some()).collect();
-                if all.iter().any(|ends| *ends != all[0] || ends[2].is_some()) {
-                    return Err(Failure(format!(
-                        "each server would put different values into {name}.{column}. Add the column without a default, then fill it on one server: `sql {} ...`",
-                        self.nodes[0]
-                    )));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    async fn read_tables_of_each_node(&self) -> Result<Vec<Tables>> {
-        Ok(self.run_on_each(tables::ALL).await?.iter().map(|rows| tables::parse_table_definitions(rows)).collect())
-    }
-
-    /// The last result on each server.
-    async fn run_on_each(&self, text: &str) -> Result<Vec<TextRows>> {
-        let all = try_join_all(self.nodes.iter().map(|node| self.run_retrying_on_lock(node, text))).await?;
-        Ok(all.into_iter().map(|mut results| results.pop().unwrap_or_default()).collect())
-    }
-
-    /// Runs SQL on a node, and tries again while its table is locked.
-    async fn run_retrying_on_lock(&self, node: &NodeName, text: &str) -> Result<Vec<TextRows>> {
-        let started = Instant::now();
+    /// Repeats the change until it has got its locks, and all tables that it touches are held.
+    async fn prepare(&self, hold: &mut Hold, sessions: &mut [Session]) -> Result<Prepared> {
+        let (mut held, deadline) = (BTreeSet::new(), Instant::now() + LOCK_PATIENCE);
+        session::query_all(sessions, waits::SHORT_LOCK_TIMEOUT).await?;
         loop {
-            match run_and_collect_results(&mut self.open_console(node).await?, &tables::with_lock_timeout(text)).await {
-                Err(why) => back_off_if_lock_error(why, started).await?,
-                done => return done,
+            let failure = match self.attempt(hold, sessions, &mut held).await {
+                Ok(Some(prepared)) => return Ok(prepared),
+                Ok(None) => None,
+                Err(failure) => Some(failure),
+            };
+            // A session that has ended is rolled back too, and fails the next attempt.
+            drop(session::query_all(sessions, "ROLLBACK").await);
+            hold.resume_writers().await;
+            if let Some(failure) = failure {
+                session::pause_if_locked(failure, deadline).await?;
             }
         }
     }
 
-    async fn open_console(&self, node: &NodeName) -> Result<Console> {
-        Ok(self
-            .op
-            .lab
-            .control_connection(node)?
-            .open_console(self.op.lab.sql_privileges(self.lesson), LIMITS.time)
-            .await?)
+    /// Leaves a transaction open in each session. None: the change touched tables that weren't held, and they are in `held` now.
+    async fn attempt(
+        &self,
+        hold: &mut Hold,
+        sessions: &mut [Session],
+        held: &mut BTreeSet<String>,
+    ) -> Result<Option<Prepared>> {
+        hold.stop_writers(&held.iter().map(String::as_str).collect::<Vec<_>>()).await?;
+        self.drain_subscriptions().await?;
+        let servers = sessions.iter_mut().map(|session| run_change(session, self.text, held));
+        let mut attempt = Attempt { servers: session::all_or_first_error(servers).await? };
+        attempt.refuse_row_changes_and_lost_filters().map_err(Failure)?;
+        let needed = attempt.tables_to_hold();
+        if !needed.is_subset(held) {
+            held.extend(needed);
+            return Ok(None);
+        }
+        let (added, touched) = (attempt.tables_to_publish(), attempt.touched_tables());
+        let servers = sessions.iter_mut().zip(&mut attempt.servers);
+        session::all_or_first_error(
+            servers.map(|(session, server)| publish_and_check(session, server, &added, &touched)),
+        )
+        .await?;
+        let report = attempt.compare(&touched).map_err(Failure)?;
+        let outdated = self.placed.iter().filter(|one| attempt.is_outdated(one, &touched)).cloned().collect();
+        let ids = session::query_all(sessions, ddl::TRANSACTION_ID).await?;
+        self.record_steps(held, &added);
+        Ok(Some(Prepared {
+            report: SchemaChange { published: added.into_iter().collect(), ..report },
+            outdated,
+            transaction_ids: ids.into_iter().flatten().flatten().flatten().collect(),
+        }))
+    }
+
+    fn record_steps(&self, held: &BTreeSet<String>, added: &BTreeSet<String>) {
+        if !held.is_empty() {
+            let tables = joined(held, ", ");
+            self.op
+                .steps
+                .record_note(format!("(a trigger rejects writes to {tables}, and the subscriptions catch up)"));
+        }
+        let [create_origin, use_origin, _] = shared_rows::SET_UP_ORIGIN;
+        let start = [create_origin, use_origin, "BEGIN", self.text.trim_end_matches(';')].map(str::to_owned);
+        let text = joined(start.into_iter().chain(added.iter().map(|table| ddl::publish(table))), "; ");
+        for node in self.nodes {
+            self.op.steps.record_sql(node, &text);
+        }
+        self.op.steps.record_note("(definitions, publications and rows are compared; then all commit)");
+    }
+
+    /// Where a commit fails, the server is asked what became of its transaction.
+    async fn commit(&self, sessions: &mut [Session], prepared: &Prepared) -> Result<()> {
+        let results = join_all(sessions.iter_mut().map(|session| session.query("COMMIT"))).await;
+        let (mut errors, mut committed, mut aborted, mut unknown) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        for ((node, result), id) in self.nodes.iter().zip(results).zip(&prepared.transaction_ids) {
+            let Err(failure) = result else {
+                committed.push(node);
+                continue;
+            };
+            errors.push(failure);
+            let status = ddl::transaction_status(id);
+            match self.op.lab.control_connection(node)?.query_value::<String>(&status).await.as_deref() {
+                Ok("committed") => committed.push(node),
+                Ok("aborted") => aborted.push(node),
+                _ => unknown.push(format!("whether {node} has it is unknown until `sql {node} {status}` answers")),
+            }
+        }
+        if committed.len() == self.nodes.len() {
+            return Ok(());
+        }
+        let why = Failure(joined(errors, "; "));
+        if aborted.len() == self.nodes.len() {
+            return Err(nothing_changed(why));
+        }
+        let states = committed.iter().map(|node| format!("{node} has the change"));
+        let states = states.chain(aborted.iter().map(|node| format!("{node} doesn't have it"))).chain(unknown);
+        let publish = prepared.report.published.iter().map(|table| format!("; {}", ddl::publish(table)));
+        let repair = format!("`sql NODE {}{}`", self.text.trim_end_matches(';'), publish.collect::<String>());
+        let then = if prepared.outdated.is_empty() { String::new() } else { refresh_advice(&prepared.outdated) };
+        Err(Failure(format!("{why}. {}. Where it is missing, run {repair}{then}", joined(states, "; "))))
+    }
+
+    /// The subscriptions catch up first: one with `origin = any` would otherwise get the rows that the change put into a new table.
+    async fn refresh_subscriptions(&self, outdated: &[ResolvedSubscription]) -> Result<()> {
+        let unfinished = |why: Failure, left: &[ResolvedSubscription]| {
+            let then = if left.is_empty() { String::new() } else { refresh_advice(left) };
+            Failure(format!("every server has the change, but {why}{then}"))
+        };
+        self.drain_subscriptions().await.map_err(|why| unfinished(why, outdated))?;
+        for (done, one) in outdated.iter().enumerate() {
+            let refresh = ddl::refresh_publication(&one.plan.name());
+            let refreshed = self.op.run_apart_and_show_sql(&one.subscriber, &refresh).await;
+            refreshed.map_err(|why| unfinished(why, &outdated[done..]))?;
+        }
+        Ok(())
+    }
+
+    /// Waits until every subscriber has all that its publisher has written by now, and what others forward to it.
+    async fn drain_subscriptions(&self) -> Result<()> {
+        let hops = if self.placed.iter().any(|one| one.plan.forwards) { self.nodes.len() - 1 } else { 1 };
+        for _ in 0..hops {
+            let all = self.placed.iter().map(|one| {
+                markers::wait_until_writes_arrive(&self.op.lab, &one.publisher, &one.subscriber, ARRIVAL_TIMEOUT)
+            });
+            try_join_all(all).await?;
+        }
+        Ok(())
     }
 }
 
-async fn run_and_collect_results(console: &mut Console, text: &str) -> Result<Vec<TextRows>> {
-    console.run(text, LIMITS).await?.results().map_err(|error| match error {
-        Some(error) => Failure(format!("{} (SQLSTATE {})", error.message, error.code)),
-        None => Failure(format!("no answer within {} s", LIMITS.time.as_secs())),
-    })
+/// Runs the change in a new transaction, and reads the catalogs before and after it.
+async fn run_change(session: &mut Session, text: &str, held: &BTreeSet<String>) -> Result<ServerChange> {
+    let mut before = read_snapshot(session).await?;
+    read_checksums(session, &mut before, held).await?;
+    let locks = session.try_query(&ddl::begin_and_run(text)).await?.map_err(|error| {
+        let Failure(why) = session.describe_error(&error);
+        // This SQLSTATE has other causes, too; the message only chooses a hint here.
+        let is_transaction = error.code == ddl::FEATURE_NOT_SUPPORTED && why.contains("transaction commands");
+        Failure(if is_transaction {
+            why + ". Leave BEGIN and COMMIT out: on each server it is one transaction"
+        } else {
+            why
+        })
+    })?;
+    let lock = |row: &Vec<Option<String>>| Some((row[0].as_ref()?.parse().ok()?, row[1].as_deref() == Some("t")));
+    let locked = locks.iter().filter_map(lock).collect();
+    Ok(ServerChange { node: session.node.clone(), before, after: read_snapshot(session).await?, locked })
 }
 
-/// Sleeps before a retry, or fails if a retry is pointless. `started`: the time of the first attempt.
-async fn back_off_if_lock_error(why: Failure, started: Instant) -> Result<()> {
-    if !why.0.contains(tables::LOCK_NOT_AVAILABLE) {
-        return Err(why);
+/// Within the change's transaction: holds and publishes its new tables, checks that PostgreSQL can replicate what it altered, and reads the result.
+async fn publish_and_check(
+    session: &mut Session,
+    server: &mut ServerChange,
+    added: &BTreeSet<String>,
+    touched: &BTreeSet<String>,
+) -> Result<()> {
+    for table in server.after.tables.values().filter(|table| added.contains(&table.name)) {
+        session.query(&hold::create_triggers(&table.name)).await?;
+        if !table.is_published {
+            session.query(&hold::publish(&table.name)).await?;
+        }
     }
-    if started.elapsed() >= LOCK_TIMEOUT {
-        let limit = LOCK_TIMEOUT.as_secs();
-        return Err(Failure(format!("a transaction has held the table for {limit} s. End that transaction ({why})")));
+    if !added.is_empty() {
+        server.after = read_snapshot(session).await?;
     }
-    sleep(LOCK_RETRY_DELAY).await;
+    let altered = server.altered_tables();
+    for table in server.after.published_tables().filter(|table| altered.contains(&table.oid)) {
+        check_replicable(session, table).await?;
+    }
+    read_checksums(session, &mut server.after, touched).await
+}
+
+async fn check_replicable(session: &mut Session, table: &Table) -> Result<()> {
+    let why = if table.restricts_owner {
+        "row security is forced on its owner, so PostgreSQL would apply no changes to it. Give it an owner with BYPASSRLS".to_owned()
+    } else if let Some(column) = table.columns.iter().find(|column| column.is_required && !column.is_sent) {
+        format!("the publication's column list lacks {}, which needs a value. Give that column a default", column.name)
+    } else {
+        match session.query(&ddl::check_replica_identity(table)).await {
+            Err(failure) if !session::is_lock_error(&failure) => {
+                format!("{failure}. It needs a primary key that isn't deferrable, or another usable REPLICA IDENTITY")
+            }
+            checked => return checked.map(drop),
+        }
+    };
+    Err(Failure(format!("{} can't be replicated: {why}", table.name)))
+}
+
+async fn read_snapshot(session: &mut Session) -> Result<Snapshot> {
+    let tables = read_tables(session).await?;
+    let definitions = ddl::parse_definitions(session.query(ddl::DEFINITIONS).await?);
+    Ok(Snapshot { tables, definitions, checksums: BTreeMap::new() })
+}
+
+/// Adds the checksums of those of these tables that PostgreSQL replicates.
+async fn read_checksums(session: &mut Session, snapshot: &mut Snapshot, names: &BTreeSet<String>) -> Result<()> {
+    let mut checksums = BTreeMap::new();
+    for table in snapshot.published_tables().filter(|table| names.contains(&table.name) && !table.restricts_owner) {
+        let found = ddl::parse_checksums(table, &session.query(&ddl::checksums(table)).await?);
+        let missing = || Failure(format!("{} returned no checksum of {}", session.node, table.name));
+        checksums.insert(table.oid, found.ok_or_else(missing)?);
+    }
+    snapshot.checksums = checksums;
     Ok(())
 }
 
-fn note_nothing_changed(why: Failure) -> Failure {
+fn refresh_advice(outdated: &[ResolvedSubscription]) -> String {
+    let command =
+        |one: &ResolvedSubscription| format!("`sql {} {}`", one.subscriber, ddl::refresh_publication(&one.plan.name()));
+    let commands = joined(outdated.iter().map(command), " and ");
+    format!(". New tables aren't replicated until you run {commands}; `diff` then shows what was written meanwhile")
+}
+
+fn nothing_changed(why: Failure) -> Failure {
     Failure(format!("nothing was changed: {why}"))
-}
-
-/// What to publish: the tables that were published before, and new ones that all servers have. Where columns differ, only those that all have.
-fn tables_to_publish(before: &[Tables], now: &[Tables]) -> PublishedTables {
-    let on_all = |tables: &[Tables], name: &String| tables.iter().all(|all| all.contains_key(name));
-    let is_sent = |name: &String| now.iter().any(|all| all[name].published);
-    let is_new = |name: &String| !on_all(before, name) && now.iter().all(|all| all[name].has_key);
-    let names = now.first().into_iter().flat_map(BTreeMap::keys);
-    let sent = names.filter(|name| on_all(now, name) && (is_sent(name) || is_new(name)));
-    let columns = |name: &String| {
-        let each: Vec<Vec<&str>> = now.iter().map(|all| all[name].column_names()).collect();
-        let common = each[0].iter().filter(|column| each.iter().all(|all| all.contains(column)));
-        let common: Vec<String> = common.map(ToString::to_string).collect();
-        each.iter().any(|all| all.len() != common.len()).then_some(common)
-    };
-    sent.map(|name| (name.clone(), columns(name))).collect()
-}
-
-fn require_keys_on_published(before: &Tables, after: &Tables) -> Result<()> {
-    let is_sent = |name: &String| before.get(name).is_none_or(|table| table.published);
-    match after.iter().find(|(name, table)| is_sent(name) && !table.has_key) {
-        Some((name, _)) => Err(Failure(format!(
-            "{name} needs a primary key. Without one PostgreSQL refuses to change or delete rows of a published table"
-        ))),
-        None => Ok(()),
-    }
-}
-
-/// Tables in which an older row no longer fits after the change: the table or a column is renamed or
-/// gone, or the row breaks a new constraint. A new column alone is safe, unless it needs a value.
-fn incompatible_tables(before: &Tables, after: &Tables) -> Vec<String> {
-    let breaks = |(name, old): &(&String, &TableDefinition)| {
-        let Some(new) = after.get(*name) else { return true };
-        old.columns.iter().any(|column| !new.has_column(column))
-            || old.constraints != new.constraints
-            || new.columns.iter().any(|column| column.is_required && is_new_column(column, old))
-    };
-    before.iter().filter(|(_, table)| table.published).filter(breaks).map(|(name, _)| name.clone()).collect()
-}
-
-/// A renamed column keeps its number.
-fn is_new_column(column: &ColumnDefinition, before: &TableDefinition) -> bool {
-    before.columns.iter().all(|old| old.number != column.number)
 }

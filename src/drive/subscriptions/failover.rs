@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::drive::polling::{POLL_INTERVAL, poll_until_true};
 use crate::drive::subscriptions::publisher_conninfo;
-use crate::drive::{ActionResult, Context, Failure, Operation, Result, link};
+use crate::drive::{ActionResult, Context, Failure, Operation, Result, link, session};
 use crate::model::lab::messages::OpOutput;
 use crate::model::nodes::sample::Role;
 use crate::model::primaries::subscriptions::ResolvedSubscription;
@@ -46,7 +46,7 @@ pub async fn create_subscriber_slots(op: &Operation<impl Nodes>, node: &NodeName
 
 async fn create_missing_slot(op: &Operation<impl Nodes>, node: &NodeName, name: &str) -> Result<()> {
     let text = sql::create_logical_slot(name, op.lab.syncs_failover_slots());
-    if op.lab.control_connection(node)?.with_long_timeout().has_row(&text).await? {
+    if !session::run_apart(&op.lab, node, &text).await?.is_empty() {
         op.steps.record_sql(node, text);
     }
     Ok(())
@@ -194,7 +194,7 @@ async fn repoint_creating_missing_slot(
     moved: &ResolvedSubscription,
 ) -> Result<bool> {
     let (lab, ResolvedSubscription { plan, publisher, subscriber }) = (&op.lab, moved);
-    let (name, subscriber_control) = (plan.name(), lab.control_connection(subscriber)?);
+    let name = plan.name();
     let is_moved = lab.subscriptions.published_by(publisher).iter().any(|kept| kept.plan == *plan);
     let mut recreated = false;
     // The other group may have a new primary, too: then the subscription is moved in that one's turn.
@@ -208,9 +208,12 @@ async fn repoint_creating_missing_slot(
             rewind_replication_origin(op, subscriber, &name, fork).await?;
         }
     }
-    op.run_and_show_sql(subscriber, &sql::set_subscription_conninfo(&name, &publisher_conninfo(lab, moved).await?))
-        .await?;
-    subscriber_control.execute(&sql::enable_subscription(&name, true)).await?;
+    op.run_apart_and_show_sql(
+        subscriber,
+        &sql::set_subscription_conninfo(&name, &publisher_conninfo(lab, moved).await?),
+    )
+    .await?;
+    session::run_apart(lab, subscriber, &sql::enable_subscription(&name, true)).await?;
     if let Some(kept) = lock_ignoring_poison(&lab.subscriptions.placed).iter_mut().find(|kept| kept.plan == *plan)
         && kept != moved
     {
@@ -230,7 +233,7 @@ async fn rewind_replication_origin(
 ) -> Result<()> {
     // A running worker may still advance.
     let control = op.lab.control_connection(subscriber)?;
-    control.execute(&sql::enable_subscription(name, false)).await?;
+    session::run_apart(&op.lab, subscriber, &sql::enable_subscription(name, false)).await?;
     let has_ended = || async { control.has_row(&sql::terminate_worker(name)).await.map(|runs| !runs) };
     if !poll_until_true(WORKER_EXIT_TIMEOUT, POLL_INTERVAL, has_ended).await? {
         return Err(Failure(format!("the worker of {name} on {subscriber} does not end")));

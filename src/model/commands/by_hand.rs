@@ -189,6 +189,7 @@ fn shared_rows(command: &SharedRowsCommand) -> Option<String> {
     let table = command.table_name();
     Some(match command {
         SharedRowsCommand::Diff { sides: [a, b], .. } => {
+            let table = if table.contains([' ', ',']) { "..." } else { table };
             format!("on {a} and {b}, and compare: `SELECT * FROM {table} ORDER BY 1;`")
         }
         SharedRowsCommand::Resolve { sides, keep, .. } => {

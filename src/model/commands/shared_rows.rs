@@ -12,7 +12,7 @@ use crate::model::lab::messages::{Effect, OpOutput};
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::topology::GroupName;
 use crate::model::primaries::shared_rows::{
-    ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult, OtherRowDifference, ReplicationPair,
+    ALL_TABLES, ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult, ITEMS, OtherRowDifference, ReplicationPair,
 };
 use crate::model::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
 use crate::model::{Model, ModelMut};
@@ -33,14 +33,14 @@ spellings! {
     SharedRowsCommand;
     "conflict" "insert-insert | update-update | update-delete | delete-delete | unique | three-updates GROUP GROUP" "let two groups write the same row concurrently, and see what PostgreSQL does; three-updates: the first group writes before and after the second":
         [kind a b] => Conflict(kind, [a, b]);
-    "diff" "GROUP GROUP [TABLE]" "wait for in-flight writes, then compare replab.items of two groups, or the table you name":
+    "diff" "GROUP GROUP [TABLE,... | all]" "wait for in-flight writes, then compare replab.items of two groups, the tables you name, or all published tables":
         [a b] => Diff { sides: [a, b], table: None };
         [a b table] => Diff { sides: [a, b], table: Some(table) };
     "contend" "GROUP GROUP" "let two groups change the same rows for two seconds, and count the changes that are lost":
         [a b] => Contend([a, b]);
     "rehearse" "GROUP GROUP" "provoke every conflict under every conflict policy, and show the outcomes in one table":
         [a b] => Rehearse([a, b]);
-    "resolve" "GROUP GROUP keep GROUP [TABLE]" "where rows of replab.items, or of the table you name, differ between two groups, overwrite them with the kept group's rows":
+    "resolve" "GROUP GROUP keep GROUP [TABLE,... | all]" "where rows of replab.items, or of the tables you name, differ between two groups, overwrite them with the kept group's rows":
         [a b "keep" keep] if [&a, &b].contains(&&keep) => Resolve { sides: [a, b], keep, table: None };
         [a b "keep" keep table] if [&a, &b].contains(&&keep) => Resolve { sides: [a, b], keep, table: Some(table) };
 }
@@ -76,7 +76,10 @@ impl C {
             Self::Diff { table, .. } | Self::Resolve { table, .. } => table.as_deref(),
             Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) => None,
         };
-        named.unwrap_or("replab.items")
+        match named {
+            Some(ALL_TABLES) => "all published tables",
+            named => named.unwrap_or(ITEMS),
+        }
     }
 
     pub(super) fn facts(&self) -> CommandFacts {
@@ -152,7 +155,7 @@ impl CommandHandler for C {
             Self::Resolve { keep, table, .. } => Action::Resolve {
                 pair,
                 keep: usize::from(keep == b),
-                table: table.clone().filter(|table| table != "replab.items"),
+                table: table.clone().filter(|table| table != ITEMS),
             },
         }))
     }
@@ -162,10 +165,10 @@ impl CommandHandler for C {
             model.shared.copies = Some((self.named_groups().clone(), copies.clone()));
             model.shared.compared_at = model.shared.now;
         }
-        if let OpOutput::Diffed(DiffResult { other_tables: strange, .. }) = ended.outcome
-            && !strange.is_empty()
+        if let OpOutput::Diffed(copies) = ended.outcome
+            && !copies.other_tables.is_empty()
         {
-            model.shared.sql_results.insert(ended.id, differences_as_sql_result(strange, self.named_groups()));
+            model.shared.sql_results.insert(ended.id, differences_as_sql_result(copies, self.named_groups()));
         }
         if let OpOutput::Rehearsed { conflicts: clashes, contests } = ended.outcome {
             let [a, b] = self.named_groups();
@@ -237,10 +240,10 @@ fn outcome_summaries_for_policy<'a>(
     all.iter().filter(move |(under, ..)| *under == policy).map(move |(_, clash, done)| done.summary(*clash, sides))
 }
 
-fn differences_as_sql_result(differences: &[OtherRowDifference], [a, b]: &[GroupName; 2]) -> SqlResult {
-    let row = |row: &OtherRowDifference| vec![Some(row.key.clone()), row.sides[0].clone(), row.sides[1].clone()];
+fn differences_as_sql_result(copies: &DiffResult, [a, b]: &[GroupName; 2]) -> SqlResult {
+    let row = |row: &OtherRowDifference| vec![Some(copies.row_label(row)), row.sides[0].clone(), row.sides[1].clone()];
     let columns = ["key".to_owned(), format!("on {a} (columns A to Z)"), format!("on {b}")].into();
-    SqlResult { columns, rows: differences.iter().map(row).collect(), ..SqlResult::default() }
+    SqlResult { columns, rows: copies.other_tables.iter().map(row).collect(), ..SqlResult::default() }
 }
 
 /// A row for each conflict, a column for each conflict policy.

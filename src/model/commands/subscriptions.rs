@@ -39,12 +39,12 @@ spellings! {
         [a b "one-way" "origin" "any"] => Join { sides: [a, b], one_way: true, forwards: true };
     "leave" "GROUP" "drop all subscriptions from and to a group":
         [group] => Leave(group);
-    "ddl" "SQL" "run DDL on the primaries of all groups, which commit it together":
+    "ddl" "SQL" "run DDL on the primaries of all groups; they commit it only if it gives the same definitions and rows on each":
         [(text..)] => Ddl(text);
     "disable-on-error" "on | off" "on: PostgreSQL disables a subscription that can't apply a change; off: the subscription retries":
         ["on"] => DisableOnError(true);
         ["off"] => DisableOnError(false);
-    "conflict-policy" "last-writer | first-writer | owners | off" "resolve conflicts on shared rows with triggers; owners: only the group that created a row may change it; off: PostgreSQL's default":
+    "conflict-policy" "last-writer | first-writer | owners | off" "resolve conflicts in replab.items with triggers; owners: only the group that created a row may change it; off: PostgreSQL's default":
         [(policy..)] => ConflictPolicy(policy);
 }
 
@@ -178,6 +178,13 @@ impl CommandHandler for C {
                 )
             }
             (Self::Leave(group), _) => (Tone::Warn, format!("{group} no longer publishes or subscribes")),
+            (
+                Self::ConflictPolicy(policy @ (ConflictPolicy::LastWriter | ConflictPolicy::FirstWriter)),
+                OpOutput::Unpublished(parts),
+            ) => {
+                let (text, parts) = (describe_policy(*policy, subscribed_primaries(model).len()), parts.join(" and "));
+                (Tone::Warn, format!("{text}. A publication leaves out {parts}: there the copies can differ"))
+            }
             (Self::ConflictPolicy(policy), _) => {
                 (Tone::Good, describe_policy(*policy, subscribed_primaries(model).len()).to_owned())
             }
@@ -190,6 +197,10 @@ impl CommandHandler for C {
                 "a subscription now retries a change that it can't apply. One that is disabled already stays disabled"
                     .to_owned(),
             ),
+            (Self::Ddl(_), OpOutput::SchemaChanged(change)) => {
+                (if change.is_clean() { Tone::Good } else { Tone::Warn }, change.describe())
+            }
+            // Older recordings have no comparison.
             (Self::Ddl(_), _) => {
                 (Tone::Good, "every group has the change. New tables and columns are replicated from now on".to_owned())
             }
@@ -341,11 +352,11 @@ fn describe_policy(policy: ConflictPolicy, servers: usize) -> &'static str {
             "the conflict policy is off: a duplicate key stops replication. Other changes are applied, or skipped where their row is gone"
         }
         ConflictPolicy::LastWriter if servers > 2 => {
-            "of two writes to one row the later stays, and the client of the other one is not notified. But among more than two servers an update can \
+            "of two writes to one row of replab.items the later stays, and the client of the other one is not notified. But among more than two servers an update can \
              arrive before the row that it changes. It is skipped there, and the copies differ: `diff` shows that"
         }
         ConflictPolicy::LastWriter => {
-            "of two writes to one row the later stays, on every server. The other one is lost, and its client is not notified"
+            "of two writes to one row of replab.items the later stays, on every server. The other one is lost, and its client is not notified"
         }
         ConflictPolicy::Owners => "a row is changed only where it was created. Clients of other groups are refused",
         ConflictPolicy::FirstWriter => {

@@ -16,6 +16,7 @@ use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::topology::{GroupName, Topology};
 use crate::model::nodes::watch::WatchAnswer;
 use crate::model::primaries::row_changes::{ContentionResult, WriteMix};
+use crate::model::primaries::schema_change::SchemaChange;
 use crate::model::primaries::shared_rows::{ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult};
 use crate::model::primaries::subscriptions::ResolvedSubscription;
 use crate::model::work::comparison::ComparisonTable;
@@ -208,6 +209,10 @@ pub enum OpOutput {
     /// The copies of two groups were compared.
     #[serde(rename = "Compared")]
     Diffed(DiffResult),
+    /// All primaries have committed a schema change.
+    SchemaChanged(SchemaChange),
+    /// A conflict policy is set, but a publication leaves these columns or rows out of its table.
+    Unpublished(Vec<String>),
     /// Several alternatives were measured side by side.
     #[serde(rename = "Measured")]
     Compared(ComparisonTable),

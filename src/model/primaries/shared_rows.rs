@@ -10,6 +10,11 @@ use crate::model::basics::terms::worded;
 use crate::model::basics::text::{count_with_noun, joined, singular_or_plural};
 use crate::model::nodes::topology::GroupName;
 
+/// The table that conflicts are provoked in, and that conflict policies apply to.
+pub const ITEMS: &str = "replab.items";
+/// Stands for all published tables in `diff` and `resolve`. It is a reserved word in SQL, so no table has this name without quotes.
+pub const ALL_TABLES: &str = "all";
+
 worded! {
     /// What two groups do to one row before either sees the other's change.
     #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,11 +129,20 @@ pub struct DiffResult {
     /// Whether more rows may differ: the comparison stopped early.
     #[serde(default)]
     pub more: bool,
+    /// The tables that differ, if several were compared.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub differing_tables: Vec<String>,
+    /// Further sentences for the result.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 /// A row of any table that differs between the two sides.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OtherRowDifference {
+    /// The table that holds it; empty in older recordings.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub table: String,
     /// Its key, as PostgreSQL writes it.
     pub key: String,
     /// The whole row on each side; None if it isn't there.
@@ -140,25 +154,42 @@ impl DiffResult {
     pub fn convergence_label(&self) -> &'static str {
         match self.drained {
             [true, true] if self.differing > 0 => "diverged",
-            [true, true] if self.changing == 0 => "converged",
+            [true, true] if self.changing == 0 && !self.more => "converged",
             _ => "unknown",
         }
     }
 
     /// The result for two groups, in sentences.
-    pub fn describe(&self, [a, b]: [&GroupName; 2]) -> String {
+    pub fn describe(&self, groups: [&GroupName; 2]) -> String {
+        joined([&self.describe_rows(groups)].into_iter().chain(&self.notes), ". ")
+    }
+
+    /// A row's key, with its table if several were compared.
+    pub fn row_label(&self, OtherRowDifference { table, key, .. }: &OtherRowDifference) -> String {
+        if self.differing_tables.is_empty() { key.clone() } else { format!("{key} of {table}") }
+    }
+
+    fn describe_rows(&self, [a, b]: [&GroupName; 2]) -> String {
         let unknown = |why: &str| format!("it is not known yet whether {a} and {b} are identical: {why}");
         match self.drained {
             [true, true] if self.differing > 0 => {
                 let own = self.differences.first().map(|row| row.describe([a, b]));
-                let first = own.or_else(|| self.other_tables.first().map(|row| row.describe([a, b])));
+                let first = own.or_else(|| {
+                    let row = self.other_tables.first()?;
+                    Some(describe_row(self.row_label(row), [a, b], row.sides.each_ref().map(Option::as_deref)))
+                });
                 let first = first.map_or(String::new(), |text| format!(". {text}"));
                 let (rows, differ) =
                     (count_with_noun(self.differing, "row"), singular_or_plural(self.differing, "differs", "differ"));
                 let least = if self.more { "at least " } else { "" };
-                format!("{a} and {b} have diverged: {least}{rows} {differ}{first}")
+                let tables = match self.differing_tables.as_slice() {
+                    [] | [_] => String::new(),
+                    several => format!(" in {}", several.join(", ")),
+                };
+                format!("{a} and {b} have diverged: {least}{rows} {differ}{tables}{first}")
             }
             [true, true] => match self.changing {
+                0 if self.more => unknown("not all rows were read in time. Stop the writers, then `diff` again"),
                 0 => format!("{a} and {b} have converged: {} identical", count_with_noun(self.identical, "row")),
                 n => unknown(&format!("rows still change ({n}). `pause by {a}` and `pause by {b}`, then `diff` again")),
             },
@@ -173,12 +204,6 @@ impl DiffResult {
 fn describe_row(key: impl Display, [a, b]: [&GroupName; 2], sides: [Option<&str>; 2]) -> String {
     let [one, other] = sides.map(|row| row.unwrap_or("no such row"));
     format!("Row {key}: {a} has {one}, {b} has {other}")
-}
-
-impl OtherRowDifference {
-    fn describe(&self, groups: [&GroupName; 2]) -> String {
-        describe_row(&self.key, groups, self.sides.each_ref().map(Option::as_deref))
-    }
 }
 
 impl RowDifference {

@@ -6,7 +6,6 @@ use tokio::time::{Instant, sleep};
 use tokio_postgres::{Error, Row};
 
 use crate::model::primaries::row_changes::WriterChanges;
-use crate::model::primaries::shared_rows::SharedRow;
 use crate::model::{NodeName, escape_control_chars};
 use crate::pg::control::{Control, ControlError};
 use crate::pg::sql::shared_rows;
@@ -16,11 +15,6 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
 const UPDATE_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Control {
-    pub async fn read_shared_rows(&self) -> Result<Vec<SharedRow>, ControlError> {
-        self.with_shared_session(async |session| session.query_mapped_rows(shared_rows::ALL, parse_shared_row).await)
-            .await
-    }
-
     /// Changes these rows in turn for `length`, on a connection of its own. Returns how many changes were made and how many were refused.
     pub async fn update_rows_for_duration(
         &self,
@@ -74,38 +68,9 @@ impl Control {
     pub async fn has_catch_up_token(&self, sender: &NodeName, token: &str) -> Result<bool, ControlError> {
         self.has_row(&shared_rows::has_marker(sender.as_str(), token)).await
     }
-
-    /// Changes rows on this server only, without replicating them. Has a connection of its own, because the session gets an origin.
-    pub async fn execute_without_replication(&self, statements: &str) -> Result<(), ControlError> {
-        self.with_dedicated_session(QUERY_TIMEOUT, async |session| {
-            for text in shared_rows::SET_UP_ORIGIN.into_iter().chain([statements]) {
-                session.execute_batch(text).await?;
-            }
-            Ok(())
-        })
-        .await
-    }
 }
 
 fn parse_writer_changes(row: &Row) -> Result<WriterChanges, Error> {
     let number = |column| row.try_get(column).map(i64::unsigned_abs);
     Ok(WriterChanges { writer: escape_control_chars(row.try_get(0)?), changes: number(1)?, lost: number(2)? })
-}
-
-fn parse_shared_row(row: &Row) -> Result<SharedRow, Error> {
-    let text = |column| row.try_get(column).map(escape_control_chars);
-    let maybe = |column| Ok::<_, Error>(row.try_get::<_, Option<&str>>(column)?.map(escape_control_chars));
-    Ok(SharedRow {
-        id: row.try_get(0)?,
-        value: text(1)?,
-        writer: text(2)?,
-        version: text(3)?,
-        made_from: maybe(4)?,
-        code: maybe(5)?,
-        deleted: row.try_get(6)?,
-        at: text(7)?,
-        changed: row.try_get(8)?,
-        home: text(9)?,
-        added: maybe(10)?,
-    })
 }

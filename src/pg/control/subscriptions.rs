@@ -7,20 +7,8 @@ use tokio_postgres::{Error, Row};
 use crate::model::escape_control_chars;
 use crate::model::nodes::sample::{SubscriberSample, SubscriptionRow};
 use crate::pg::control::{Control, ControlError};
-use crate::pg::sql;
 
 impl Control {
-    /// Drops a subscription; its slot stays at the publisher.
-    pub async fn drop_subscription(&self, name: &str) -> Result<(), ControlError> {
-        if !self.has_row(&sql::has_subscription(name)).await? {
-            return Ok(());
-        }
-        for statement in sql::drop_subscription(name).split("; ") {
-            self.execute(statement).await?;
-        }
-        Ok(())
-    }
-
     /// What the server receives from others, by two queries at once.
     pub async fn sample_subscriptions(&self) -> Result<SubscriberSample, ControlError> {
         self.with_shared_session(async |session| {

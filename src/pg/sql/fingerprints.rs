@@ -3,27 +3,19 @@
 
 use std::ops::Range;
 
-use super::tables::TableDefinition;
+use super::tables::Table;
 use crate::pg::quote::literal;
 
-/// Makes a session output values in a fixed format.
+/// Makes a session output values in a fixed format, and fail where row security would hide rows.
 pub const SESSION: &str = "SET datestyle = 'ISO, YMD'; SET intervalstyle = 'iso_8601'; SET extra_float_digits = 1; SET bytea_output = 'hex'; \
-SET timezone = 'UTC'; SET lc_monetary = 'C'; SET xmlbinary = 'base64'; SET search_path = pg_catalog";
+SET timezone = 'UTC'; SET lc_monetary = 'C'; SET xmlbinary = 'base64'; SET search_path = pg_catalog, pg_temp; SET row_security = off";
 
 const PARTS: u64 = 1_000;
+const MIN_KEYS_PER_PART: u64 = 50;
 /// A table with fewer pages is read whole to find its parts.
-const FEW_PAGES: u64 = 1_000;
-
-/// The columns of the primary key with their types, the table's pages, and whether the types are PostgreSQL's own. NULLs where there is no key.
-pub fn primary_key_query(table: &str) -> String {
-    format!(
-        "SELECT quote_ident(a.attname), format_type(a.atttypid, a.atttypmod), c.relpages, t.typnamespace = 'pg_catalog'::regnamespace \
-         FROM pg_class c LEFT JOIN pg_index i ON i.indrelid = c.oid AND i.indisprimary \
-         LEFT JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = ANY (i.indkey) LEFT JOIN pg_type t ON t.oid = a.atttypid \
-         WHERE c.oid = {}::regclass ORDER BY array_position(i.indkey::int2[], a.attnum)",
-        literal(table)
-    )
-}
+const FEW_PAGES: i64 = 1_000;
+/// The most characters of a key or row that is shown.
+const MAX_SHOWN_CHARS: usize = 300;
 
 /// One slice of a part that has many rows.
 #[derive(Clone, Copy, Debug)]
@@ -44,40 +36,38 @@ pub struct Fingerprint {
     /// What rows are sorted into parts by, and its type.
     by: String,
     kind: String,
-    pages: u64,
+    pages: i64,
     /// Whether a part can be read without reading the others.
     has_key: bool,
 }
 
 impl Fingerprint {
-    /// For a table with these columns. `key`: the rows of [`primary_key_query`].
-    pub fn new(table: &str, columns: &TableDefinition, key: &[Vec<Option<String>>]) -> Self {
-        let mut names = columns.column_names();
-        // The other server may have them in another order.
-        names.sort_unstable();
-        let row = format!("ROW({})::text", names.join(", "));
-        let parts: Vec<String> = key.iter().filter_map(|row| row.first()?.clone()).collect();
-        let first = |field: usize| key.first()?.get(field)?.clone();
-        let pages = first(2).and_then(|pages| pages.parse().ok()).unwrap_or(0);
-        // The sessions find only PostgreSQL's own operators, so an extension's type is sorted by its text.
-        let is_own = first(3).is_some_and(|own| own == "t");
-        let (by, kind) = match first(0).zip(first(1)) {
-            Some(column_and_type) if is_own => column_and_type,
-            Some((column, _)) => (format!("({column}::text COLLATE \"C\")"), "text".to_owned()),
-            None => (format!("hashtextextended({row}, 0)"), "bigint".to_owned()),
+    /// For the rows that a table holds itself, without those of its inheritance children.
+    pub fn new(table: &Table) -> Self {
+        let row = format!("ROW({})::text", table.column_names().join(", "));
+        let first = table.key.first();
+        let kind =
+            table.columns.iter().find(|column| Some(&column.name) == first).and_then(|key| key.builtin_type.clone());
+        let has_key = kind.is_some();
+        // The sessions find only PostgreSQL's own operators, so any other type is sorted by its text.
+        let (by, kind) = match (first, kind) {
+            (Some(column), Some(kind)) => (column.clone(), kind),
+            (Some(column), None) => (format!("({column}::text COLLATE \"C\")"), "text".to_owned()),
+            (None, _) => (format!("hashtextextended({row}, 0)"), "bigint".to_owned()),
         };
-        let has_key = !parts.is_empty() && is_own;
-        let name = if parts.is_empty() { row.clone() } else { format!("ROW({})::text", parts.join(", ")) };
-        Self { table: table.to_owned(), row, name, by, kind, pages, has_key }
+        let name = if first.is_some() { format!("ROW({})::text", table.key.join(", ")) } else { row.clone() };
+        Self { table: format!("ONLY {}", table.name), row, name, by, kind, pages: table.pages, has_key }
     }
 
-    /// Where each part but the first begins.
+    /// Where each part but the first begins, for [`decode_selected_rows`](super::rows::decode_selected_rows).
     pub fn part_bounds_query(&self) -> String {
         let Self { table, by, pages, .. } = self;
         let sample = if *pages > FEW_PAGES { " TABLESAMPLE SYSTEM (10)" } else { "" };
         format!(
-            "SELECT k::text FROM (SELECT k, row_number() OVER (ORDER BY k) AS n, count(*) OVER () AS all_of_them \
-             FROM (SELECT DISTINCT {by} AS k FROM {table}{sample}) keys) numbered WHERE n % (all_of_them / {PARTS} + 1) = 0 ORDER BY n"
+            "SELECT {} FROM (SELECT k, row_number() OVER (ORDER BY k) AS n, count(*) OVER () AS all_of_them \
+             FROM (SELECT DISTINCT {by} AS k FROM {table}{sample}) keys) numbered \
+             WHERE n % greatest(all_of_them / {PARTS} + 1, {MIN_KEYS_PER_PART}) = 0 ORDER BY n",
+            super::rows::encoded("k")
         )
     }
 
@@ -116,8 +106,11 @@ impl Fingerprint {
     pub fn row_texts_query(&self, bounds: &[String], part: usize, key_hashes: &[i64]) -> String {
         let Self { table, row, name, .. } = self;
         let within = self.key_hash_condition(bounds, part, key_hashes);
+        let [key, row] = [name, row].map(|text| {
+            format!("CASE WHEN length({text}) > {MAX_SHOWN_CHARS} THEN left({text}, {MAX_SHOWN_CHARS}) || '…' ELSE {text} END")
+        });
         format!(
-            "SELECT hashtextextended({name}, 0), {name}, {row}, count(*) FROM {table} WHERE {within} GROUP BY 1, 2, 3"
+            "SELECT hashtextextended({name}, 0), {key}, {row}, count(*) FROM {table} WHERE {within} GROUP BY 1, 2, 3"
         )
     }
 

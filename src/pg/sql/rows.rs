@@ -9,7 +9,7 @@ use crate::pg::quote::literal;
 /// Rows, each value as text or NULL.
 pub type TextRows = Vec<Vec<Option<String>>>;
 
-/// Some rows of a table, with all its columns.
+/// Some rows that a table holds itself, with all its columns.
 #[derive(Clone, Debug)]
 pub struct RowSelection {
     /// The full name, quoted where needed.
@@ -23,18 +23,12 @@ pub struct RowSelection {
 impl RowSelection {
     /// Reads the rows, for [`decode_selected_rows`].
     pub fn select_sql(&self) -> String {
-        let coded = |column| format!("translate(encode(convert_to({column}::text, 'UTF8'), 'base64'), E'\\n', '')");
-        let texts: Vec<String> = self.columns.iter().map(coded).collect();
-        format!("SELECT {} FROM {} WHERE {}", texts.join(", "), self.table, self.condition)
-    }
-
-    /// Replaces the rows by these.
-    pub fn replace_sql(&self, rows: &TextRows) -> String {
-        format!("{}; {}", self.delete_sql(), self.insert_sql(rows))
+        let texts: Vec<String> = self.columns.iter().map(|column| encoded(column)).collect();
+        format!("SELECT {} FROM ONLY {} WHERE {}", texts.join(", "), self.table, self.condition)
     }
 
     pub fn delete_sql(&self) -> String {
-        format!("DELETE FROM {} WHERE {}", self.table, self.condition)
+        format!("DELETE FROM ONLY {} WHERE {}", self.table, self.condition)
     }
 
     /// Inserts these; an empty text for none.
@@ -48,6 +42,12 @@ impl RowSelection {
         let rows: Vec<String> = rows.iter().map(row).collect();
         format!("INSERT INTO {table} ({}) OVERRIDING SYSTEM VALUE VALUES {}", columns.join(", "), rows.join(", "))
     }
+}
+
+/// A column's value as its type writes it, in base64. A cast to text may give something else.
+pub(super) fn encoded(column: &str) -> String {
+    let text = format!("CASE WHEN num_nulls({column}) = 0 THEN format('%s', {column}) END");
+    format!("translate(encode(convert_to({text}, 'UTF8'), 'base64'), E'\\n', '')")
 }
 
 /// Decodes what [`RowSelection::select_sql`] returned. None: the response is damaged, and nothing may be written back.
@@ -68,16 +68,15 @@ mod tests {
         let rows =
             RowSelection { table: "t".into(), columns: vec!["id".into(), "\"Ä\"".into()], condition: "id = 1".into() };
         assert!(
-            rows.select_sql().contains("(\"Ä\"::text, 'UTF8')") && rows.select_sql().ends_with(" FROM t WHERE id = 1")
+            rows.select_sql().contains("('%s', \"Ä\")") && rows.select_sql().ends_with(" FROM ONLY t WHERE id = 1")
         );
         assert_eq!(
             decode_selected_rows(&vec![vec![Some("YQli".into()), None]]),
             Some(vec![vec![Some("a\tb".to_owned()), None]])
         );
         assert_eq!(decode_selected_rows(&vec![vec![Some("cut o…".into())]]), None);
-        assert_eq!(rows.replace_sql(&Vec::new()), "DELETE FROM t WHERE id = 1; ");
-        let replace =
-            rows.replace_sql(&vec![vec![Some("1".into()), None], vec![Some("2".into()), Some("it's".into())]]);
+        assert_eq!(rows.insert_sql(&Vec::new()), "");
+        let replace = rows.insert_sql(&vec![vec![Some("1".into()), None], vec![Some("2".into()), Some("it's".into())]]);
         assert!(
             replace.ends_with("INSERT INTO t (id, \"Ä\") OVERRIDING SYSTEM VALUE VALUES ('1', NULL), ('2', 'it''s')"),
             "{replace}"

@@ -3,7 +3,7 @@
 use crate::model::NodeName;
 use crate::model::lab::groups::CLIENTS_PER_GROUP;
 use crate::model::primaries::row_changes::WriteMix;
-use crate::model::primaries::shared_rows::ConflictPolicy;
+use crate::model::primaries::shared_rows::{ConflictPolicy, SharedRow};
 use crate::pg::quote::literal;
 
 /// The shared rows, the journal of all their changes, and markers, which show whether a group's last write has arrived elsewhere. All are published.
@@ -126,6 +126,24 @@ SELECT id, value, writer, version, made_from, code, gone, at::text, changed, hom
     (SELECT json_object_agg(key, value ORDER BY key) FROM json_each_text(row_to_json(i.*)) WHERE key = ANY (later.names))::text END
 FROM replab.items i, later ORDER BY id";
 
+/// None if this isn't a row of [`ALL`].
+pub fn parse_shared_row(row: Vec<Option<String>>) -> Option<SharedRow> {
+    let [id, value, writer, version, made_from, code, gone, at, changed, home, added] = row.try_into().ok()?;
+    Some(SharedRow {
+        id: id?.parse().ok()?,
+        value: value?,
+        writer: writer?,
+        version: version?,
+        made_from,
+        code,
+        deleted: gone? == "t",
+        at: at?,
+        changed: changed?.parse().ok()?,
+        home: home?,
+        added,
+    })
+}
+
 /// Writes a new marker and returns it. Always a new row: a server that subscribed later has no old one to update.
 pub(in crate::pg) fn write_marker(sender: &str) -> String {
     format!(
@@ -147,9 +165,6 @@ pub fn update(id: i32, writer: &NodeName) -> String {
 pub fn delete(id: i32) -> String {
     format!("DELETE FROM replab.items WHERE id = {id}")
 }
-pub fn delete_all(ids: &[i32]) -> String {
-    format!("DELETE FROM replab.items WHERE {}", ids_condition(ids))
-}
 fn id_array_literal(ids: &[i32]) -> String {
     let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
     format!("'{{{}}}'", ids.join(","))
@@ -162,6 +177,9 @@ pub fn ids_condition(ids: &[i32]) -> String {
 /// Installs a conflict policy. One trigger fires only for changes from other servers (manual, ALTER TABLE, ENABLE REPLICA TRIGGER).
 /// Another turns a deleted row into a tombstone, because a change of a missing row would fire nothing. Applying a change reads no clock: both
 /// rows have their own time, and the writer's name decides where that is the same.
+///
+/// PostgreSQL doesn't send a large (TOAST) value that an update left alone, so the winning row would keep the loser's value. A third trigger makes
+/// each update write all values: putting the row into an array copies them.
 pub fn set_conflict_policy(policy: ConflictPolicy) -> String {
     let wins = match policy {
         ConflictPolicy::Off => return DROP_CONFLICT_POLICY.to_owned(),
@@ -189,10 +207,13 @@ BEGIN
     UPDATE replab.items SET gone = true, value = 'deleted by ' || current_setting('cluster_name') WHERE id = old.id;
     RETURN NULL;
 END $$; \
-CREATE TRIGGER bury BEFORE DELETE ON replab.items FOR EACH ROW EXECUTE FUNCTION replab.bury()"
+CREATE TRIGGER bury BEFORE DELETE ON replab.items FOR EACH ROW EXECUTE FUNCTION replab.bury(); \
+CREATE FUNCTION replab.detoast() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN (ARRAY[new])[1]; END'; \
+CREATE TRIGGER whole_row BEFORE UPDATE ON replab.items FOR EACH ROW EXECUTE FUNCTION replab.detoast()"
     )
 }
-const DROP_CONFLICT_POLICY: &str = "DROP FUNCTION IF EXISTS replab.settle, replab.bury, replab.guard CASCADE";
+const DROP_CONFLICT_POLICY: &str =
+    "DROP FUNCTION IF EXISTS replab.settle, replab.bury, replab.detoast, replab.guard CASCADE";
 /// Rows are changed only where they were created. An ordinary trigger lets changes from other servers in; a CHECK would stop their apply worker.
 const GUARD: &str = "\
 CREATE FUNCTION replab.guard() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
@@ -214,17 +235,6 @@ pub const SET_UP_ORIGIN: [&str; 3] = [
     "SELECT pg_replication_origin_session_setup('replab_mend')",
     "SET session_replication_role = replica",
 ];
-/// Runs a text, and its deferred triggers, with a lesson's rights: within SECURITY DEFINER it can't take on another role (manual, CREATE FUNCTION).
-pub fn run_with_lesson_privileges(text: &str) -> String {
-    let function = "pg_temp.as_lesson(text)";
-    format!(
-        "CREATE FUNCTION {function} RETURNS void LANGUAGE plpgsql SECURITY DEFINER \
-         AS 'BEGIN EXECUTE $1; SET CONSTRAINTS ALL IMMEDIATE; END'; \
-         ALTER FUNCTION {function} OWNER TO {}; SELECT pg_temp.as_lesson({})",
-        super::LESSON_ROLE,
-        literal(text)
-    )
-}
 /// A text after [`SET_UP_ORIGIN`], as the user would type it.
 pub fn without_replication(text: &str) -> String {
     format!("{}; {text}", SET_UP_ORIGIN.join("; "))
