@@ -318,7 +318,9 @@ impl IncidentLog {
 fn missing_writes<'a>(model: Model, read: &'a Verification) -> Vec<(&'a NodeName, bool, WriteIds)> {
     let (acked, mut lost) = (ids_union(&model.ledger.acked, &model.ledger.warned), read.lost_ids.clone());
     let mut sets = Vec::new();
-    for (name, side) in &read.sides {
+    // The primary's own writes are at risk only if there is a reason to keep another side.
+    let has_choice = read.sides.iter().any(|(name, side)| Some(name) != read.primary.as_ref() && side.acked_only > 0);
+    for (name, side) in read.sides.iter().filter(|_| has_choice) {
         lost = ids_difference(&lost, &side.only);
         sets.push((name, true, ids_intersection(&side.only, &acked)));
     }

@@ -9,7 +9,7 @@ use crate::model::Model;
 use crate::model::incident::diagram::{Bar, BracketKind, LaneRow, PlacedBracket};
 use crate::model::incident::lanes::{LaneOwner, LaneState, SpanDetail};
 use crate::ui::plot::{self, GUTTER, TICK_COLUMNS};
-use crate::ui::theme::{ColourMode, Theme};
+use crate::ui::theme::{ColourMode, Glyphs, Theme};
 use crate::ui::view::{Panel, View};
 use crate::ui::widgets::{self, draw_text_at};
 use crate::ui::{plain, prose};
@@ -51,6 +51,9 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     for (n, row) in rows.iter().enumerate() {
         draw_text_at(buf, inner, inner.x + 1, lane_y(n), &prose::clip(row.owner.name(), MAX_NAME_WIDTH), theme.strong);
         draw_lane(buf, Rect { y: lane_y(n), height: 1, ..area }, &row.bars, theme);
+    }
+    if spacing == 1 && view.glyphs == Glyphs::All {
+        separate_primaries(buf, area, &rows, top, theme);
     }
     draw_forks(buf, area, &rows, &lane_y, theme);
     for placed in diagram.place_brackets(bracket_rows, 1) {
@@ -149,6 +152,18 @@ fn draw_lane(buf: &mut Buffer, row: Rect, bars: &[Bar], theme: &Theme) {
 /// Writes on the screen's background, whatever was there.
 fn draw_label(buf: &mut Buffer, row: Rect, x: u16, text: &str, style: Style, theme: &Theme) {
     draw_text_at(buf, row, x, row.y, text, theme.base.patch(style));
+}
+
+/// A thin line between the bars of two primaries in adjacent rows, which would look like one.
+fn separate_primaries(buf: &mut Buffer, area: Rect, rows: &[&LaneRow], top: u16, theme: &Theme) {
+    let is_primary = |bar: &&Bar| bar.span.state == LaneState::Primary;
+    for (below, y) in rows.iter().skip(1).zip(top..) {
+        for x in below.bars.iter().filter(is_primary).flat_map(|bar| bar.columns.clone()) {
+            if let Some(cell) = buf.cell_mut((area.x + x as u16, y)).filter(|cell| cell.symbol() == "█") {
+                cell.set_symbol("▁").set_style(theme.base.patch(theme.primary).reversed());
+            }
+        }
+    }
 }
 
 /// A line from the lane of the old primary to that of the promoted node. It covers no label, and no solid bar.

@@ -75,7 +75,7 @@ fn nothing_is_called_lost_or_safe_before_verify() {
     let mut story = Story::new(2);
     story.run(2).command("cut p | s1 s2").run(2).command("kill p").promote("s1").run(2);
     let drawn = zoomed(&story.lab.model, Panel::Timeline, (100, 20));
-    assert!(drawn.contains("promoted") && !drawn.contains("RPO"), "{drawn}");
+    assert!(drawn.contains("timeline 2 forks") && !drawn.contains("RPO"), "{drawn}");
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn lanes_that_matter_come_first_where_not_all_fit() {
     let mut story = Story::new(15);
     story.run(1).command("freeze s14").run(1);
     let drawn = picture(&story.lab.model, &at_panel(Panel::Timeline), (80, 24));
-    assert!(["┃ p ", "┃ s14 ", "┃ clients ", " more "].iter().all(|part| drawn.contains(part)), "{drawn}");
+    assert!(["│ p ", "│ s14 ", "│ clients ", " more "].iter().all(|part| drawn.contains(part)), "{drawn}");
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn time_travel_moves_a_cursor_along_the_whole_incident() {
         let mut view = View { past: Some(past), zoom: true, ..at_panel(Panel::Timeline) };
         view.keep_latest_incidents(&end);
         let drawn = picture(&story.lab.model, &view, (100, 20));
-        assert!(drawn.contains("promoted"), "{drawn}");
+        assert!(drawn.contains("timeline 2 forks"), "{drawn}");
         let axis = drawn.lines().find(|line| line.contains("┴00:")).unwrap();
         columns.push(axis.chars().position(|c| c == '●').unwrap());
     }

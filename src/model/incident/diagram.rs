@@ -107,11 +107,27 @@ impl IncidentLog {
         from..to.max(from.plus_ms(CALM_US / 4_000))
     }
 
-    /// An outage that lasts keeps the incident growing. The time after it has room for the last labels.
+    /// Until when the current incident is shown. It grows while the clients can't write; and for a while if they write to one of two
+    /// primaries, or during a fault that no promotion has answered.
+    fn end_of_current(&self, incident: &Incident) -> Stamp {
+        let count = |state: LaneState| self.lanes.iter().filter(|lane| lane.state() == state).count();
+        let is_promotion =
+            |span: &LaneSpan| span.from >= incident.from && matches!(span.detail, SpanDetail::Fork { .. });
+        let is_unanswered =
+            !self.is_healthy && !self.lanes.iter().filter_map(|lane| lane.spans.last()).any(is_promotion);
+        if self.lanes.iter().any(|lane| lane.state().is_outage()) {
+            self.now
+        } else if count(LaneState::Acknowledged) > 0 && (is_unanswered || count(LaneState::Primary) > 1) {
+            self.now.min(incident.to.plus_ms(CALM_US / 1_000))
+        } else {
+            incident.to
+        }
+    }
+
+    /// The time after the incident has room for the last labels.
     fn period_around(&self, incident: &Incident) -> Range<Stamp> {
         let is_current = self.incidents.last() == Some(incident) && incident.run_end.is_none();
-        let lasts = is_current && self.lanes.iter().any(|lane| lane.state().is_outage());
-        let to = if lasts { self.now } else { incident.to };
+        let to = if is_current { self.end_of_current(incident) } else { incident.to };
         let length_us = to.us_since(incident.from);
         let (before, after) = ((length_us / 4).max(BEFORE_US), (length_us / 3).max(AFTER_US));
         Stamp(incident.from.0.saturating_sub(before))..Stamp(to.0.saturating_add(after))
@@ -238,7 +254,7 @@ impl Bar {
 
     /// Its longest label of at most so many characters.
     pub fn label(&self, max_width: usize) -> Option<String> {
-        if max_width < 4 { None } else { self.labels().into_iter().find(|label| label.len() <= max_width) }
+        if max_width < 2 { None } else { self.labels().into_iter().find(|label| label.len() <= max_width) }
     }
 
     /// The longest first.
@@ -253,7 +269,7 @@ impl Bar {
         match (state, detail) {
             (LaneState::Primary, SpanDetail::Fork { timeline, .. }) if !self.is_clipped => {
                 let middle = format!("primary, timeline {timeline}");
-                or(format!("promoted: {middle}"), &["promoted: primary", "promoted", "primary"])
+                or(format!("promoted: {middle}"), &["promoted: primary", "new primary", "promoted", "primary"])
             }
             (LaneState::Primary, SpanDetail::Fork { timeline, .. } | SpanDetail::Timeline(timeline)) => {
                 or(format!("primary, timeline {timeline}"), &["primary"])
@@ -274,13 +290,16 @@ impl Bar {
             (LaneState::NoAnswer, _) => vec!["no answer".to_owned()],
             (LaneState::Frozen, _) => vec!["frozen".to_owned()],
             (LaneState::Down, _) => vec!["down".to_owned()],
-            (LaneState::Acknowledged, _) => [with_peer("acknowledged", "by"), with_peer("acked", "by")].concat(),
+            (LaneState::Acknowledged, _) => {
+                [with_peer("acknowledged", "by"), with_peer("acked", "by"), vec!["OK".to_owned()]].concat()
+            }
             (LaneState::Paused, _) => vec!["paused".to_owned()],
             (LaneState::Blocked, _) => timed("blocked"),
             (LaneState::Failing, _) => timed("failing"),
-            (LaneState::Lost, SpanDetail::Writes(n)) => {
-                or(format!("{n} acknowledged, but lost"), &[&format!("{n} lost"), "lost"])
-            }
+            (LaneState::Lost, SpanDetail::Writes(n)) => or(
+                format!("{n} acknowledged, but lost"),
+                &[&format!("{n} acked, but lost"), &format!("{n} lost"), "lost"],
+            ),
             (LaneState::Lost, _) => or("acknowledged, but lost".to_owned(), &["lost"]),
             (LaneState::OneSided, _) => {
                 let only = format!("only on {}", peer.as_ref().map_or("one side", NodeName::as_str));
@@ -314,18 +333,19 @@ impl Diagram<'_> {
                 let mut others = placed.iter().filter(|other| other.row == row);
                 to <= self.axis.columns() && others.all(|o| is_apart(&o.bracket.columns) && is_apart(&o.label_columns))
             };
-            let position = |label: &str| {
-                let width = (label.len() + 2) * char_columns;
-                let inside = (width + 2 <= end - start).then(|| start + (end - start - width) / 2);
-                let starts = [inside, Some(end), start.checked_sub(width)];
-                let mut spots = (0..rows).flat_map(|row| starts.into_iter().flatten().map(move |from| (row, from)));
-                spots
-                    .find(|(row, from)| is_free(*row, *from, from + width))
-                    .map(|(row, from)| (row, from..from + width))
-            };
-            let found = bracket.labels.iter().find_map(|label| Some((label, position(label)?)));
-            if let Some((label, (row, label_columns))) = found {
-                placed.push(PlacedBracket { bracket, row, label, label_columns });
+            // Within the bracket a label is clearest, even the short one; then to its right.
+            let mut spots = Vec::new();
+            for side in 0..3 {
+                for label in &bracket.labels {
+                    let width = (label.len() + 2) * char_columns;
+                    let inside = (width + 2 <= end - start).then(|| start + (end - start - width) / 2);
+                    let from = [inside, Some(end), start.checked_sub(width)][side];
+                    spots.extend(from.into_iter().flat_map(|from| (0..rows).map(move |row| (label, row, from, width))));
+                }
+            }
+            let found = spots.into_iter().find(|(_, row, from, width)| is_free(*row, *from, from + width));
+            if let Some((label, row, from, width)) = found {
+                placed.push(PlacedBracket { bracket, row, label, label_columns: from..from + width });
             }
         }
         placed
