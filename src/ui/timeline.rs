@@ -206,14 +206,17 @@ fn draw_bracket(buf: &mut Buffer, row: Rect, placed: &PlacedBracket, theme: &The
     draw_label(buf, row, row.x + placed.label_columns.start as u16, &format!(" {} ", placed.label), style, theme);
 }
 
-/// The moment that time travel shows. What came later is grey.
+/// The moment that time travel shows. It covers no letter, and what came later is grey.
 fn draw_cursor(buf: &mut Buffer, area: Rect, column: u16, theme: &Theme) {
     let (x, grey) = (area.x + column, theme.dim.fg.unwrap_or_default());
     let later = Rect { x: x + 1, width: area.right() - x - 1, height: area.height - 1, ..area };
     buf.set_style(later, theme.base);
     plain::grey_out(buf, later, grey);
     for y in area.top()..area.bottom() {
-        let sign = if y + 1 == area.bottom() { "●" } else { "┃" };
-        draw_text_at(buf, area, x, y, sign, theme.base.patch(theme.strong).not_reversed());
+        let is_axis = y + 1 == area.bottom();
+        if is_axis || !buf.cell((x, y)).is_some_and(|cell| cell.symbol().contains(char::is_alphanumeric)) {
+            let style = theme.base.patch(theme.strong).not_reversed();
+            draw_text_at(buf, area, x, y, if is_axis { "●" } else { "┃" }, style);
+        }
     }
 }

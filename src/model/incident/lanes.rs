@@ -10,7 +10,7 @@ use crate::model::{Lsn, Model, Node, NodeName, Stamp};
 /// A lane keeps this many spans, and drops the oldest.
 pub const MAX_SPANS: usize = 512;
 
-/// Whose states a lane shows. Lanes are drawn in the order of the variants.
+/// Whose states a lane shows. Nodes are drawn first, the others in the order in which they appear.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LaneOwner {
     Node(NodeName),
