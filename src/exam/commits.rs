@@ -255,12 +255,15 @@ impl<'a> Committed<'a> {
             );
             return Retry::Unknown(why);
         }
-        let columns: Vec<Vec<Feature>> =
-            self.net.iter().map(|rows| rows.iter().flat_map(column_features).collect()).collect();
-        let similar = history.holders_of_identifying_features(index, &columns).into_iter().flatten().next();
+        let features = |(rows, statements): (&Vec<NetChange>, &Vec<Feature>)| {
+            let shape = statements.first().map_or(0, |first| first.kind);
+            rows.iter().flat_map(|row| similarity_features(row, shape)).collect()
+        };
+        let features: Vec<Vec<Feature>> = self.net.iter().zip(&self.statements).map(features).collect();
+        let similar = history.holders_of_identifying_features(index, &features).into_iter().flatten().next();
         match similar.and_then(|other| self.changed_again(index, other)) {
             Some(row) => Retry::Unknown(format!(
-                "It {}. A later one {}, with a value that the program otherwise never repeats: that may be a retry with a new key.",
+                "It {}. A later one {}. No other two writes are so similar: it may be a retry with new values.",
                 original.describe(),
                 row.describe()
             )),
@@ -333,9 +336,11 @@ impl<'a> Committed<'a> {
     }
 }
 
-/// One feature for each value of an inserted row.
-fn column_features(row: &NetChange) -> Vec<Feature> {
+/// Weaker signs of a repetition: each value of an inserted row, and the row itself, which a statement of this shape may change again.
+fn similarity_features(row: &NetChange, shape: u64) -> Vec<Feature> {
     let values = if row.before.is_none() { row.repeatable_values() } else { Vec::new() };
-    let features = values.iter().enumerate().filter(|(_, value)| !value.is_empty());
-    features.map(|(column, value)| Feature { kind: hash((row.table, column)), value: hash(value) }).collect()
+    let values = values.iter().enumerate().filter(|(_, value)| !value.is_empty());
+    let values = values.map(|(column, value)| Feature { kind: hash((row.table, column)), value: hash(value) });
+    let versions = row.before.into_iter().chain(row.after);
+    values.chain(versions.map(|version| Feature { kind: hash((row.table, shape)), value: hash(version) })).collect()
 }
