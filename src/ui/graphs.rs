@@ -82,7 +82,7 @@ fn draw_stacked(buf: &mut Buffer, inner: Rect, model: Model, view: &View, graphs
     let now = model.shared.now;
     let age_us = model.group.history.recent_points().next().map_or(0, |oldest| now.us_since(oldest.at));
     let window_us = WINDOWS_US.into_iter().find(|us| *us >= age_us).unwrap_or(WINDOWS_US[2]);
-    let from = Stamp(now.0.saturating_sub(window_us));
+    let from = Stamp(now.0 - window_us.min(age_us));
     let axis_row = widgets::last_row(plot_area(inner));
     let axis = TimeAxis::covering(from, Stamp(from.0.saturating_add(window_us)), axis_row.width.into(), TICK_COLUMNS);
     let start = axis.period().start;

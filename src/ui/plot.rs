@@ -213,9 +213,13 @@ pub(super) fn draw_marks(buf: &mut Buffer, area: Rect, axis: TimeAxis, marks: &[
     for (x, label) in placed().rev().filter(|(_, label)| !label.is_empty()) {
         let width = crate::ui::prose::width(label);
         let sides = [Some(x + 1), x.checked_sub(width as u16).filter(|x| *x >= area.x)];
-        let mut spots =
-            (area.top()..area.bottom()).take(3).flat_map(|y| sides.into_iter().flatten().map(move |x| (x, y)));
-        if let Some((x, y)) = spots.find(|(x, y)| is_blank(buf, area, *x, *y, width)) {
+        let spots =
+            || (area.top()..area.bottom()).take(3).flat_map(move |y| sides.into_iter().flatten().map(move |x| (x, y)));
+        // Where no place is empty, a label may cross the lines of other marks.
+        let is_free = |x: u16, y: u16| buf.cell((x, y)).is_some_and(|cell| [" ", "┊"].contains(&cell.symbol()));
+        let crossing = |&(x, y): &(u16, u16)| (x..x + width as u16).all(|x| x < area.right() && is_free(x, y));
+        let found = spots().find(|(x, y)| is_blank(buf, area, *x, *y, width)).or_else(|| spots().find(crossing));
+        if let Some((x, y)) = found {
             draw_text_at(buf, area, x, y, label, theme.dim);
         }
     }

@@ -60,6 +60,18 @@ fn asynchronous_failover_has_a_lost_interval_and_an_outage() {
     both("lost", &lab, &at_panel(Panel::Timeline));
 }
 
+/// A page on a phone has 46 columns.
+#[test]
+fn narrow_diagram_keeps_both_lengths() {
+    for is_synchronous in [false, true] {
+        let lab = failover(2, is_synchronous).lab.model;
+        let log = &lab.groups[0].incidents;
+        let diagram = log.diagram(log.incidents.last(), None, 34, 9);
+        let labels: Vec<&str> = diagram.place_brackets(3, 1).iter().map(|placed| &placed.label[..3]).collect();
+        assert!(labels.contains(&"RPO") && labels.contains(&"RTO"), "{labels:?}");
+    }
+}
+
 #[test]
 fn synchronous_failover_blocks_and_loses_nothing() {
     use LaneState::{Acknowledged, Blocked, Failing};

@@ -18,6 +18,8 @@ const CALM_US: u64 = 60_000_000;
 const APPROACH_MS: u64 = 5_000;
 /// The lab learns of a stop a little late, so two primaries may seem to overlap for this long in a switchover.
 const MIN_OVERLAP_MS: u64 = 300;
+/// The clients take less than this to connect to another server.
+const MOVE_MS: u64 = 1_000;
 
 /// A span on the axis.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,8 +57,8 @@ pub struct Bracket {
     pub kind: BracketKind,
     /// Never empty.
     pub columns: Range<usize>,
-    /// A long label and a short one.
-    pub labels: [String; 2],
+    /// A long label and a short one; and one for very narrow screens, if the short one may not fit there.
+    pub labels: Vec<String>,
 }
 
 /// The timeline of one incident.
@@ -159,12 +161,19 @@ impl IncidentLog {
     /// Adds a span with its end to `pieces`; of acknowledged writes, the missing ones as spans of their own.
     fn split_at_losses(&self, span: &LaneSpan, to: Stamp, pieces: &mut Vec<(LaneSpan, Stamp)>) {
         let mut from = span.from;
+        let add_rest = |pieces: &mut Vec<(LaneSpan, Stamp)>, from: Stamp, to: Stamp| match pieces.last_mut() {
+            // While the clients move to another server nothing is acknowledged, so nothing is shown as safe.
+            Some((_, end)) if from > span.from && to.ms_since(from) < MOVE_MS => *end = to,
+            _ => pieces.push((LaneSpan { from, ..span.clone() }, to)),
+        };
         for loss in self.losses.iter().filter(|_| span.state == LaneState::Acknowledged) {
             let (start, end) = (loss.period.from.max(from), Stamp(loss.period.to.0.saturating_add(1)).min(to));
             if start >= end {
                 continue;
             }
-            pieces.extend((from < start).then(|| (LaneSpan { from, ..span.clone() }, start)));
+            if from < start {
+                add_rest(pieces, from, start);
+            }
             let state = if loss.is_one_sided { LaneState::OneSided } else { LaneState::Lost };
             // The last answers of an old primary may arrive after the clients have moved.
             let continued = pieces.pop_if(|(last, to)| last.state == state && *to == start && start > loss.period.from);
@@ -174,7 +183,7 @@ impl IncidentLog {
             pieces.push((LaneSpan { from: start, state, peer: Some(loss.server.clone()), detail }, end));
             from = end;
         }
-        pieces.extend((from < to || from == span.from).then(|| (LaneSpan { from, ..span.clone() }, to)));
+        add_rest(pieces, from, to);
     }
 
     fn brackets(
@@ -185,7 +194,7 @@ impl IncidentLog {
         shown: &Range<Stamp>,
     ) -> Vec<Bracket> {
         let mut all = Vec::new();
-        let mut add = |kind, from: Stamp, to: Stamp, labels: &dyn Fn() -> [String; 2]| {
+        let mut add = |kind, from: Stamp, to: Stamp, labels: &dyn Fn() -> Vec<String>| {
             if to >= shown.start && from < shown.end {
                 let start = axis.clamped_column(from);
                 all.push(Bracket { kind, columns: start..axis.clamped_column(to).max(start + 1), labels: labels() });
@@ -197,7 +206,7 @@ impl IncidentLog {
         for outage in &self.outages {
             add(BracketKind::Outage, outage.from, outage.to, &|| {
                 let length = format_micros(outage.to.us_since(outage.from));
-                [format!("RTO {length} without writes"), format!("RTO {length}")]
+                vec![format!("RTO {length} without writes"), format!("RTO {length}")]
             });
         }
         let mut primaries: Vec<(&str, &Bar)> = Vec::new();
@@ -211,13 +220,14 @@ impl IncidentLog {
             if let Some((other, to)) = earlier.map(|(other, earlier)| (other, earlier.to.min(bar.to)))
                 && to.ms_since(from) >= MIN_OVERLAP_MS
             {
-                let labels = || [format!("split brain: {other} and {name} are primaries"), "split brain".to_owned()];
+                let labels =
+                    || vec![format!("split brain: {other} and {name} are primaries"), "split brain".to_owned()];
                 add(BracketKind::SplitBrain, from, to, &labels);
             }
             if let SpanDetail::Fork { timeline, parent, lsn } = bar.span.detail {
                 let place = lsn.map_or(String::new(), |lsn| format!(" at {lsn}"));
                 let short = format!("timeline {timeline} forks from {parent}");
-                add(BracketKind::Fork, from, from, &|| [format!("{short}{place}"), short.clone()]);
+                add(BracketKind::Fork, from, from, &|| vec![format!("{short}{place}"), short.clone()]);
             }
         }
         let promotion = primaries.iter().rfind(|(_, bar)| matches!(bar.span.detail, SpanDetail::Fork { .. }));
@@ -225,7 +235,8 @@ impl IncidentLog {
             && incident.verified_at.is_some_and(|verified| verified >= at)
             && !self.losses.iter().any(|loss| (incident.run_start..=at).contains(&loss.period.from))
         {
-            let labels = || ["RPO 0: no acknowledged write is lost".to_owned(), "RPO 0: nothing lost".to_owned()];
+            let labels =
+                || ["RPO 0: no acknowledged write is lost", "RPO 0: nothing lost", "RPO 0"].map(str::to_owned).to_vec();
             add(BracketKind::NoLoss, at, at, &labels);
         }
         all.sort_by_key(|bracket| (bracket.kind, std::cmp::Reverse(bracket.columns.start)));
@@ -233,17 +244,19 @@ impl IncidentLog {
     }
 }
 
-fn loss_labels(loss: &Loss) -> [String; 2] {
+fn loss_labels(loss: &Loss) -> Vec<String> {
     let Loss { period, server, .. } = loss;
     let (writes, are) =
         (count_with_noun(period.writes, "acknowledged write"), singular_or_plural(period.writes, "is", "are"));
     if loss.is_one_sided {
-        return [format!("{writes} only on {server}"), format!("{} only on {server}", period.writes)];
+        let short = format!("{} only on {server}", period.writes);
+        return vec![format!("{writes} only on {server}"), short, period.writes.to_string()];
     }
     // Answers are reported in batches, so a shorter time can't be measured.
     let us = period.to.us_since(period.from);
     let length = if us < 100_000 { "< 0.1 s".to_owned() } else { format_micros(us) };
-    [format!("RPO {length}: {writes} {are} not on {server}"), format!("RPO {length}: {} lost", period.writes)]
+    let rpo = format!("RPO {length}");
+    vec![format!("{rpo}: {writes} {are} not on {server}"), format!("{rpo}: {} lost", period.writes), rpo]
 }
 
 impl Bar {
@@ -335,8 +348,8 @@ impl Diagram<'_> {
             };
             // Within the bracket a label is clearest, even the short one; then to its right.
             let mut spots = Vec::new();
-            for side in 0..3 {
-                for label in &bracket.labels {
+            for (labels, side) in bracket.labels.chunks(2).flat_map(|labels| (0..3).map(move |side| (labels, side))) {
+                for label in labels {
                     let width = (label.len() + 2) * char_columns;
                     let inside = (width + 2 <= end - start).then(|| start + (end - start - width) / 2);
                     let from = [inside, Some(end), start.checked_sub(width)][side];
