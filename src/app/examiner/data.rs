@@ -96,7 +96,7 @@ impl LabHandle {
             }
         }
         if !has_query && !response.unfinished {
-            let why = "the file of --check has no query. Write a SELECT that returns the rows which must not exist.";
+            let why = "the file of --check has no query. Write one that returns the rows which must not exist.";
             return Err(ExamAbort(exit::USAGE, why.to_owned()));
         }
         Ok((count > 0 || !response.unfinished).then_some((shown, count)))
