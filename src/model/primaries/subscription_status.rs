@@ -237,12 +237,13 @@ fn forwarding_subscriptions<'a>(
 
 /// The sentence about a state that the journal hasn't reported yet, once it is worth one.
 fn state_message(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, String)> {
-    let (now, before, state) = (lab.shared.now, status.reported, status.state);
+    let (now, before) = (lab.shared.now, status.reported);
+    let state = if status.waits_for_publisher() { State::Idle } else { status.state };
     let awaits_log = status.last_error.is_none() && status.failed_at.is_some_and(|at| now.ms_since(at) < EXPLAINED_MS);
     let is_brief = now.ms_since(status.since) < RESTART_MS;
     let is_too_early = match state {
         State::Unseen => true,
-        _ if status.waits_for_publisher() => before == State::Silent || before == State::Idle,
+        State::Idle if status.publisher_is_down => false,
         State::Streaming | State::Connected => false,
         State::Failing => awaits_log,
         State::Idle | State::Missing => is_brief,
@@ -261,7 +262,7 @@ fn state_message(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, St
             let then = format!("PostgreSQL keeps retrying, and no later change of {from} reaches {to}");
             (Tone::Bad, format!("{to} can't apply a change of {from}{why}: {then}"))
         }
-        _ if status.waits_for_publisher() => {
+        State::Idle if status.publisher_is_down => {
             (Tone::Warn, format!("{to} receives nothing from {from}: {} is down", status.publisher))
         }
         State::Silent if let Some(why) = describe_forwarding_loop(&lab.shared.subscriptions, status) => {

@@ -97,7 +97,8 @@ impl SubscriptionStatus {
 
     /// Whether nothing arrives because the publisher is down. Its worker then keeps starting and ending, so `state` alternates.
     pub fn waits_for_publisher(&self) -> bool {
-        self.publisher_is_down && matches!(self.state, SubscriptionState::Silent | SubscriptionState::Idle)
+        use SubscriptionState::{Connected, Idle, Silent};
+        self.publisher_is_down && matches!(self.state, Connected | Silent | Idle)
     }
 
     /// Whether it uses the link between these two nodes.

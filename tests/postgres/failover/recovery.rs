@@ -43,7 +43,7 @@ async fn equalize<R: Runtime>(harness: &mut Harness<R>) {
 }
 
 async fn delayed_standby_survives_handovers<R: Runtime>(mut harness: Harness<R>) {
-    harness.psql("p", "CREATE UNLOGGED TABLE basket AS SELECT generate_series(1, 1000) AS id").await;
+    harness.psql("p", "CREATE UNLOGGED TABLE public.basket AS SELECT generate_series(1, 1000) AS id").await;
     harness.psql_in("postgres", "p", "CREATE UNLOGGED TABLE cache (id int)", |_| ()).await.unwrap();
     delay(&mut harness, "s1").await;
     assert_switchover_is_refused(&mut harness, "s1", "recovery_min_apply_delay").await;
