@@ -76,7 +76,7 @@ def install():
 
 def examine(number):
     client, settings, program = CLIENTS[number]
-    words = [REPLAB, "exam", "--runtime", "process", "--schema", HERE / "schema.sql", "--json", "--report", f"{number}.json", "--"]
+    words = [REPLAB, "exam", "--runtime", "process", "--schema", HERE / "schema.sql", "--start", "90s", "--json", "--report", f"{number}.json", "--"]
     report = json.loads(subprocess.run(words + program, cwd=WORK, stdout=subprocess.PIPE).stdout)
     if report["error"]:
         sys.exit(f"{client}, {settings}: {report['error']}")
