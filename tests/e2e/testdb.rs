@@ -63,7 +63,7 @@ fn output(command: &mut Command) -> (i32, String, String) {
 #[test]
 fn test_suite_gets_a_plain_server_with_a_standby() {
     let Some(env) = TestEnv::on(Backend::Process) else { return };
-    let other = BackgroundLab::start(&env, &["--standbys", "0"]);
+    let other = BackgroundLab::start(&env, &["--standbys", "1"]);
     let script: String = EXPECTATIONS.iter().map(|(command, _)| format!("{command}\necho ---\n")).collect();
     let mut command = testdb(&env, "", &format!("{script}exit 7"));
     // What a shell has after `eval "$(replab env)"`, and settings for another server.
