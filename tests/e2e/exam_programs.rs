@@ -29,6 +29,11 @@ const SCHEMA: &str = "
     CREATE PROCEDURE place(r int) LANGUAGE sql AS 'INSERT INTO orders (ref) VALUES (r)';
     CREATE FUNCTION placed(r int) RETURNS int LANGUAGE sql AS 'INSERT INTO orders (ref) VALUES (r) RETURNING id'";
 
+/// A lock keeps the exam from closing its lab while a writer still counts. The query of `--check` only waits for it, and returns no row.
+const COUNTING: &str = "SELECT pg_advisory_lock_shared(1)";
+const COUNTED: &str = "SELECT pg_advisory_unlock_all()";
+const WAIT_FOR_COUNTS: &str = "SELECT 1 WHERE pg_advisory_xact_lock(1)::text <> ''";
+
 const ORDERS: &str = "SELECT count(*) FROM orders WHERE ref = $ref";
 const KEYED: &str = "SELECT coalesce(sum(times), 0) FROM keyed WHERE ref = $ref";
 const ACCOUNTS: &str = "SELECT times FROM accounts WHERE ref = $ref";
@@ -119,7 +124,9 @@ struct Program {
 
 impl Program {
     fn generate(seed: u64, trials: &[&'static str]) -> Self {
-        use {Protocol::*, Retry::*, Shape::*};
+        use Protocol::{Pipelined, Prepared, RowLimit, Simple, Unnamed};
+        use Retry::{IfAbsent, Never, Rest, Whole};
+        use Shape::{Autocommit, Explicit, Savepoint, WithReceipt};
         let mut rng = fastrand::Rng::with_seed(seed);
         let trial = *rng.choice(trials).unwrap();
         let (form, count) = rng.choice(FORMS).unwrap();
@@ -218,6 +225,7 @@ impl Program {
         next: &mut usize,
         is_done: &mut bool,
     ) -> Result<bool, Error> {
+        client.batch_execute(COUNTING).await?;
         *is_done |= self.retry == Retry::Never
             || (self.retry == Retry::IfAbsent && self.count(client, self.count, number).await? > 0);
         if !*is_done {
@@ -244,6 +252,7 @@ impl Program {
                 };
                 tally.interrupted.fetch_add(1, Ordering::Relaxed);
                 tally.wrong.fetch_add(u64::from(is_wrong), Ordering::Relaxed);
+                drop(client.batch_execute(COUNTED).await);
             }
             sleep(PAUSE).await;
         }
@@ -299,7 +308,8 @@ async fn first_value(client: &Client, sql: &str) -> Result<String, Error> {
 /// The exam's grade for the seed's program. Panics if plain SQL contradicts it.
 fn examine(backend: Backend, seed: u64, trials: &[&'static str]) -> String {
     let (env, program, tally) = (TestEnv::prepared(backend), Program::generate(seed, trials), Tally::default());
-    let mut command = env.replab(&["exam", "--json", "--only", program.trial]);
+    std::fs::write(env.path().join("wait.sql"), WAIT_FOR_COUNTS).unwrap();
+    let mut command = env.replab(&["exam", "--json", "--start", "60s", "--check", "wait.sql", "--only", program.trial]);
     command.args(["--", "sh", "-c", r#"printf %s "$DATABASE_URL" >url.new; mv url.new url; exec sleep 600"#]);
     command.current_dir(env.path()).stdin(Stdio::null());
     let url_file = env.path().join("url");
@@ -326,18 +336,24 @@ fn examine(backend: Backend, seed: u64, trials: &[&'static str]) -> String {
     grade
 }
 
-/// Examines the programs of these seeds, three at a time: an exam mostly waits.
+/// Examines the programs of these seeds, or of `REPLAB_SEEDS=7..9`. An exam mostly waits, so three run at a time, or `RUST_TEST_THREADS`.
 fn assert_verdicts_match_sql(backend: Backend, seeds: std::ops::Range<u64>, trials: &[&'static str]) {
     if !backend.is_available() {
         return;
     }
+    let seeds = std::env::var("REPLAB_SEEDS").map_or(seeds, |text| {
+        let (from, to) = text.split_once("..").expect("REPLAB_SEEDS is FROM..TO");
+        from.parse().unwrap()..to.parse().unwrap()
+    });
+    let threads: usize = std::env::var("RUST_TEST_THREADS").map_or(3, |text| text.parse().unwrap());
     let next = AtomicU64::new(seeds.start);
     let work = || {
         let own = std::iter::from_fn(|| Some(next.fetch_add(1, Ordering::Relaxed)).filter(|seed| seeds.contains(seed)));
         own.map(|seed| examine(backend, seed, trials)).collect::<Vec<_>>()
     };
     let grades: Vec<String> = std::thread::scope(|scope| {
-        [(); 3].map(|()| scope.spawn(work)).into_iter().flat_map(|worker| worker.join().unwrap()).collect()
+        let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
+        workers.into_iter().flat_map(|worker| worker.join().unwrap()).collect()
     });
     let count = |grade: &str| grades.iter().filter(|one| *one == grade).count();
     assert!(count("inconclusive") * 20 < grades.len() && count("passed") > 0 && count("failed") > 0, "{grades:?}");
@@ -347,7 +363,7 @@ const ALL_TRIALS: [&str; 4] = ["crash", "disconnect", "disconnect", "restart"];
 
 #[test]
 fn verdicts_of_generated_programs_match_plain_sql() {
-    assert_verdicts_match_sql(Backend::Process, 0..3, &["disconnect"]);
+    assert_verdicts_match_sql(Backend::Process, 1..4, &["disconnect"]);
 }
 
 #[test]

@@ -74,15 +74,15 @@ impl Examiner<'_> {
             let evidence = taps.evidence();
             (evidence.effect, evidence.has_transactions)
         };
-        let mut traps = match trial {
+        let mut candidates = match trial {
             Trial::Switchover => return true,
             Trial::Crash | Trial::Disconnect => vec![Trap::LoseCommit(effect), Trap::LoseCommit(WriteEffect::None)],
             Trial::Cut => vec![Trap::CutAfterCommit],
             Trial::Restart if has_transactions => vec![Trap::HoldTransaction, Trap::HoldRequest],
             Trial::Restart | Trial::Frozen | Trial::Outage | Trial::Promotion | Trial::Full => vec![Trap::HoldRequest],
         };
-        traps.dedup();
-        for trap in traps {
+        candidates.dedup();
+        for trap in candidates {
             taps.network.send_modify(|network| network.trap = Some((primary.clone(), trap)));
             drop(timeout(self.limits.start, taps.network.subscribe().wait_for(|network| network.trap.is_none())).await);
             let mut is_triggered = false;
