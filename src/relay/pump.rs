@@ -112,7 +112,7 @@ impl RelayedConnection<'_> {
                     // The other direction detects the error itself, after delivering what is still in flight.
                     let Ok(count) = written else { return Ok(()) };
                     if let Some((_, Some(bytes))) = line.peek_next_segment() {
-                        self.record_traffic(direction, &bytes[..count], line.next_read_at());
+                        self.record_traffic(direction, &bytes[..count], line.next_read_at().map(|at| [at, Instant::now()]));
                     }
                     if let Some(Segment::End(end)) = line.advance(count) {
                         end?;
@@ -128,7 +128,8 @@ impl RelayedConnection<'_> {
                         let written = if free { to.write(&chunk[..count]).now_or_never() } else { None };
                         // What wasn't written, for whatever reason, is tried again from the line.
                         let sent = written.and_then(io::Result::ok).unwrap_or(0);
-                        self.record_traffic(direction, &chunk[..sent], read_at);
+                        // A time taken after the write would be late: the receiver that it wakes may get this thread's CPU.
+                        self.record_traffic(direction, &chunk[..sent], read_at.map(|at| [at, at]));
                         if sent < count {
                             let read_at = read_at.unwrap_or_else(Instant::now);
                             line.push(Segment::Bytes(chunk[sent..count].to_vec(), read_at), now.slow);
@@ -141,13 +142,15 @@ impl RelayedConnection<'_> {
         }
     }
 
-    fn record_traffic(&self, direction: Direction, bytes: &[u8], read_at: Option<Instant>) {
+    /// `times`: when the bytes were read, and when they were forwarded.
+    fn record_traffic(&self, direction: Direction, bytes: &[u8], times: Option<[Instant; 2]>) {
         if bytes.is_empty() {
             return;
         }
         let mut tracker = lock_ignoring_poison(&self.tracker);
         if self.link.trace.is_on() {
-            lock_ignoring_poison(&self.trace).observe((&self.link.trace, &tracker), direction, bytes, read_at);
+            let times = times.unwrap_or_else(|| [Instant::now(); 2]);
+            lock_ignoring_poison(&self.trace).observe((&self.link.trace, &tracker), direction, bytes, times);
         }
         self.link.counts.record(direction, bytes.len(), tracker.observe(direction, bytes));
     }

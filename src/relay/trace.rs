@@ -31,7 +31,7 @@ pub struct Passage {
     pub message: TraceMessage,
     /// When the relay read its last byte.
     pub read_us: u64,
-    /// When the relay had forwarded it.
+    /// When the relay forwarded it.
     pub forwarded_us: u64,
 }
 
@@ -46,10 +46,10 @@ pub struct RelayTrace {
 }
 
 impl RelayTrace {
-    fn record(&mut self, message: TraceMessage, read_at: Option<Instant>) {
+    fn record(&mut self, message: TraceMessage, times: [Instant; 2]) {
         if self.passages.last().is_none_or(|last| last.message < message) {
-            let now = Instant::now();
-            self.passages.push(Passage { message, read_us: micros(read_at.unwrap_or(now)), forwarded_us: micros(now) });
+            let [read_us, forwarded_us] = times.map(micros);
+            self.passages.push(Passage { message, read_us, forwarded_us });
         }
     }
 }
@@ -126,13 +126,13 @@ struct MessageReader {
 }
 
 impl ConnectionTrace {
-    /// Reads bytes that were just forwarded, before `counter` gets them. `read_at` is None if they were read just now.
+    /// Reads bytes that were just forwarded, before `counter` gets them. `times`: when they were read, and when forwarded.
     pub(super) fn observe(
         &mut self,
         (link, counter): (&LinkTrace, &MessageCounter),
         direction: Direction,
         mut bytes: &[u8],
-        read_at: Option<Instant>,
+        times: [Instant; 2],
     ) {
         let mut seen = lock_ignoring_poison(&link.seen);
         if self.request != seen.request {
@@ -149,14 +149,14 @@ impl ConnectionTrace {
             if reader.kind == b'd'
                 && let Some(message) = reader.read_copy_data(body, &mut self.finder, &mut seen.commit_lsn)
             {
-                seen.record(message, read_at);
+                seen.record(message, times);
             }
             let Some(header) = reader.framer.consume_header(&mut bytes, false) else { return };
             reader.kind = header.kind;
             reader.head.clear();
             match (direction, header.kind) {
-                (Direction::Up, b'Q') if self.request.is_client => seen.record(TraceMessage::Commit, read_at),
-                (Direction::Down, b'Z') if self.request.is_client => seen.record(TraceMessage::Answer, read_at),
+                (Direction::Up, b'Q') if self.request.is_client => seen.record(TraceMessage::Commit, times),
+                (Direction::Down, b'Z') if self.request.is_client => seen.record(TraceMessage::Answer, times),
                 _ => {}
             }
         }

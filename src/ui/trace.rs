@@ -20,8 +20,6 @@ use rows::Row;
 mod lanes;
 mod rows;
 
-/// A message that took this many microseconds has that time on its arrow.
-const LABELLED_TRAVEL_US: u64 = 5_000;
 /// Columns that each of two diagrams needs beyond its lanes: for its frame, and for the standbys' roles.
 const PAIR_MARGIN: u16 = 6;
 /// From this inner height on, the sentence may take several lines and the legend is shown.
@@ -158,10 +156,10 @@ impl Diagram<'_> {
         let (x, arrow) = if from < to { (from, format!("├{shaft}▶")) } else { (to + 1, format!("◀{shaft}┤")) };
         widgets::draw_text_at(buf, line, x, line.y, &arrow, style);
         let (word, mark) = (self.trace.label_of(event), if releases { "✔ " } else { "" });
-        let travel = event.arrived_us.saturating_sub(event.sent_us);
-        let timed = (travel >= LABELLED_TRAVEL_US).then(|| format!(" {mark}{word} ({}) ", format_trace_time(travel)));
-        let labels =
-            timed.into_iter().chain([format!(" {mark}{word} "), format!("{}{word}", mark.trim()), word.to_owned()]);
+        let travel = format_trace_time(event.travel_us());
+        let timed = [format!(" {mark}{word} ({travel}) "), format!("{mark}{word} {}", travel.replace(' ', ""))];
+        let plain = [format!(" {mark}{word} "), format!("{}{word}", mark.trim()), word.to_owned()];
+        let labels = timed.into_iter().filter(|_| event.is_slow()).chain(plain);
         let shaft = if from < to { from + 1..to - 1 } else { to + 2..from };
         lanes.draw_label(buf, line, shaft, labels.collect(), style);
         let is_marked = releases || event.message == TraceMessage::Answer;

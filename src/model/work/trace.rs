@@ -80,6 +80,16 @@ impl TraceEvent {
         if self.message.is_reply() { self.arrived_us } else { self.sent_us }
     }
 
+    /// Microseconds that it spent on its link.
+    pub fn travel_us(&self) -> u64 {
+        self.arrived_us.saturating_sub(self.sent_us)
+    }
+
+    /// Whether it spent 5 ms or more on its link.
+    pub fn is_slow(&self) -> bool {
+        self.travel_us() >= 5_000
+    }
+
     /// The standby that receives this WAL, or sends this reply.
     pub fn standby(&self) -> Option<&NodeName> {
         match self.message {

@@ -41,6 +41,9 @@ fn all_rows<'a>(trace: &'a CommitTrace, lanes: &Lanes, selected: Option<&TraceEv
         let required = trace.required_stage().and_then(|stage| trace.first_reply(node, stage));
         required.or_else(|| trace.events.iter().rfind(|event| event.standby() == Some(node)))
     };
+    // Where no reply is required and no link is slow, the stages of one standby are the story.
+    let shows_stages =
+        lanes.has_notes && trace.required_stage().is_none() && !trace.events.iter().any(TraceEvent::is_slow);
     let span = trace.events.last().map_or(0, TraceEvent::at_us);
     let (mut rows, mut previous_us) = (Vec::new(), 0);
     for event in trace.events.iter().filter(|e| lanes.x_of(e.from.node()).and(lanes.x_of(e.to.node())).is_some()) {
@@ -53,6 +56,7 @@ fn all_rows<'a>(trace: &'a CommitTrace, lanes: &Lanes, selected: Option<&TraceEv
             Some((node, rank)) if event.message == TraceMessage::Wal || key_reply(node) == Some(event) => {
                 Importance::Essential(rank)
             }
+            Some((_, 0)) if shows_stages => Importance::Essential(0),
             Some((_, rank)) => Importance::Detail(rank, Reverse(event.message)),
         };
         rows.push((importance, Row::Arrow(event)));
@@ -66,12 +70,15 @@ fn all_rows<'a>(trace: &'a CommitTrace, lanes: &Lanes, selected: Option<&TraceEv
     rows
 }
 
-/// How many rows tell the story; or how many there are, `with_details`.
+/// How many rows tell the story, including one for the client's wait; or how many there are, `with_details`.
 pub(super) fn count(trace: &CommitTrace, lanes: &Lanes, with_details: bool) -> usize {
-    let is_essential = |(importance, _): &&(Importance, Row)| {
-        with_details || matches!(importance, Importance::Always | Importance::Essential(_))
-    };
-    all_rows(trace, lanes, None).iter().filter(is_essential).count()
+    let rows = all_rows(trace, lanes, None);
+    if with_details {
+        return rows.len();
+    }
+    let essential = rows.iter().filter(|(importance, _)| *importance < Importance::Pause(Reverse(u64::MAX))).count();
+    let has_waited = trace.releasing_reply().is_some_and(|reply| reply.arrived_us >= MIN_GAP_US);
+    essential + usize::from(has_waited && rows.iter().any(|(_, row)| matches!(row, Row::Gap(_))))
 }
 
 /// The `height` most important rows, in order.

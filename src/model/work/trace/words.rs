@@ -133,11 +133,12 @@ impl CommitTrace {
     /// One sentence about one of its messages.
     pub fn describe_event(&self, event: &TraceEvent) -> String {
         let TraceEvent { from, to, .. } = event;
-        let travel = format_micros(event.arrived_us.saturating_sub(event.sent_us));
+        let travel =
+            if event.is_slow() { format!(", which takes {}", format_micros(event.travel_us())) } else { String::new() };
         let reports = |what: &str| format!("{from} reports that {what}{}.", self.describe_effect(event));
         match event.message {
             TraceMessage::Commit => format!("The client sends COMMIT to {to}, and waits for the answer."),
-            TraceMessage::Wal => format!("{from} sends the WAL with the commit record to {to}, which takes {travel}."),
+            TraceMessage::Wal => format!("{from} sends the WAL with the commit record to {to}{travel}."),
             TraceMessage::Written => reports("it has written the WAL to a file, but not yet to disk"),
             TraceMessage::Flushed => reports("it has flushed the WAL to its disk"),
             TraceMessage::Replayed => reports("it has replayed the commit, so its queries see it"),
@@ -148,10 +149,14 @@ impl CommitTrace {
     /// A few words about one of its messages, for the margin of the diagram.
     pub fn annotate_event(&self, event: &TraceEvent) -> String {
         let TraceEvent { from, to, .. } = event;
+        let state = event.standby().and_then(|standby| self.at_commit.states.get(standby));
+        let is_ignored = matches!(state, Some(SyncState::Async | SyncState::Potential));
         match event.message {
             _ if self.releasing_reply() == Some(event) => "releases the commit".to_owned(),
             TraceMessage::Commit => "the client waits".to_owned(),
+            TraceMessage::Wal if event.is_slow() => format!("needs {} to {to}", format_micros(event.travel_us())),
             TraceMessage::Wal => format!("the change goes to {to}"),
+            _ if is_ignored && self.required_stage().is_some() => format!("{from} doesn't count"),
             TraceMessage::Written => format!("in a file on {from}"),
             TraceMessage::Flushed => format!("on the disk of {from}"),
             TraceMessage::Replayed => format!("visible on {from}"),
