@@ -101,7 +101,8 @@ async fn watch_survives_timeouts_and_faults<R: Runtime>(mut harness: Harness<R>)
     harness.command("replay pause s1").await;
     harness.psql("p", "CREATE TABLE public.notes AS SELECT 1 AS id, 'a' AS note").await;
     harness.command("watch TABLE notes").await;
-    assert!(server(harness.model(), "s1").unwrap().error.as_ref().is_some_and(|error| error.contains("42P01")));
+    let error = harness.until("the error on s1", |m| server(m, "s1")?.error.clone()).await;
+    assert!(error.contains("42P01"), "{error}");
     harness.command("replay resume s1").await;
     until_shown(&mut harness, "s1", "1, a").await;
 

@@ -143,6 +143,9 @@ pub(super) fn draw_box(
     let sync = card.sync.filter(|sync| !head.split(' ').skip(2).any(|word| word == *sync));
     let remark = border_remark(tree, branch_index, available.saturating_sub(2), theme);
     let shares_border = boxes.iter().filter(is_aligned).any(|other| other.y + 1 == rect.bottom());
+    // It never takes the position's place.
+    let is_tight = shares_border && inner.height == 1;
+    let sync = sync.filter(|sync| !is_tight || card.lsn.len() + 1 + sync.len() <= available);
     let mut lines = Vec::new();
     match remark.or(sync.map(|sync| (sync.to_owned(), theme.strong))) {
         Some((text, style)) if shares_border => {
