@@ -242,12 +242,16 @@ fn lab_state_spans(model: Model, view: &View, width: usize) -> Vec<Span<'static>
         let text = format!("▲ disk: {free} free, less than {floor}: writer paused");
         spans.extend([badge(&text, theme.badge_bad), Span::raw(" ")]);
     }
+    // A phone's line has space for one alert, or for the faults.
+    let is_narrow = width < usize::from(MIN_SIZE.0);
     if let Some(text) = describe_split_brain(model).or_else(|| describe_election(model)) {
+        if is_narrow {
+            let first = text.split(';').next().unwrap_or_default();
+            return vec![Span::raw(" "), badge(&prose::clip(first, width.saturating_sub(4)), theme.badge_bad)];
+        }
         spans.extend([badge(&prose::clip(&text, width.saturating_sub(4)), theme.badge_bad), Span::raw(" ")]);
     }
     let left = width.saturating_sub(prose::width_of(&spans));
-    // A phone's line has space for the faults only.
-    let is_narrow = width < usize::from(MIN_SIZE.0);
     spans.extend(fault_badges(model, theme, if is_narrow { width } else { width * 6 / 10 }, left));
     if is_narrow {
         return spans;

@@ -173,7 +173,7 @@ const LIGHT: Theme = true_colour_theme(&Palette {
     bad: 0x00b8_2a16,
     info: 0x000b_5cad,
     primary: 0x007a_4f00,
-    steps: [0x001b_9e7e, 0x002f_86b8, 0x0066_74c9, 0x008a_6fb0],
+    steps: [0x001b_9e7e, 0x0024_709c, 0x0066_74c9, 0x0075_5a9c],
 });
 
 /// Text has a contrast of at least 7:1 to the background (WCAG 2, 1.4.6).

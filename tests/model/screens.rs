@@ -262,7 +262,7 @@ fn commits_on_an_unresponsive_server_are_unknown() {
     let text = |change: fn(&mut replab::model::Node)| {
         let mut model = crate::support::models::live(2, "");
         change(&mut model.groups[0].nodes[0]);
-        flatten(&picture(&model, &view(), (160, 45)))
+        flatten(&picture(&model, &View { focus: Panel::Commits, zoom: true, ..view() }, (160, 45)))
     };
     let flushes = "p flushes it ▸ answer";
     let drawn = text(|_| ());
@@ -283,7 +283,7 @@ fn next_standby_after_a_silent_one_is_predicted_correctly() {
     let text = |s2: fn(&mut Lab)| {
         let mut model = crate::support::models::frozen();
         s2(&mut model);
-        flatten(&picture(&model, &view(), (160, 45)))
+        flatten(&picture(&model, &View { focus: Panel::Commits, zoom: true, ..view() }, (160, 45)))
     };
     let drawn = text(|_| ());
     assert!(drawn.contains("then s2 takes over"), "{drawn}");

@@ -77,7 +77,7 @@ impl PaneAllocator<'_> {
             let share = if area.width < 140 || self.has_groups() { 45 } else { 38 };
             split_columns(area, (area.width * share / 100).min(widest))
         } else if fits_below(panel) {
-            split_rows(area, (area.height / 2).min(area.height - least(panel).1).max(drawing))
+            split_rows(area, area.height.div_ceil(2).min(area.height - least(panel).1).max(drawing))
         } else {
             // The line takes the place of the status's second row, so that the panel has all of the area.
             let taken = u16::from(self.status.height > 1 && self.status.bottom() == area.y);

@@ -112,7 +112,7 @@ fn stale_data_is_grey() {
     use ratatui::style::Modifier;
     let (fresh, mut gone) = (crate::support::models::loaded(), crate::support::models::loaded());
     gone.shared.engine_down = Some((crate::support::models::at(180.0), "refused".into()));
-    let large = ["0/5A1BE78", "1.4 kB behind", "900 µs", "███", "48,203", "▅▅▄", "▇███▅▇", "clients 8"];
+    let large = ["0/5A1BE78", "1.4 kB behind", "900 µs", "███", "48,203", "⠤", "⠒", "clients 8"];
     let small = ["0/5A1BE78", "9.0 kB", "███", "48,203"];
     for (size, values) in [((160, 45), &large[..]), ((80, 24), &small)] {
         let [fresh, gone] = [&fresh, &gone].map(|model| buffer(model, &view(), size));

@@ -300,3 +300,13 @@ fn three_standbys_have_boxes_and_bars_on_a_small_screen() {
     assert!(drawn.contains("◇ s3 standby─") && drawn.matches("  ██████████").count() == 3, "{drawn}");
     both("three_standbys", &models::live(3, ""), &view());
 }
+
+/// "Commits waiting" is only a tab while no commit waits.
+#[test]
+fn graphs_take_the_space_of_an_empty_panel() {
+    for (size, graph) in [((80, 24), "╭ Lag ·"), ((160, 45), "╭ Commit latency")] {
+        let [calm, blocked] = [models::loaded(), models::frozen()].map(|model| picture(&model, &view(), size));
+        assert!(calm.contains(graph) && !calm.contains("Commits waiting"), "{calm}");
+        assert!(!blocked.contains(graph) && blocked.contains("Commits waiting: 8"), "{blocked}");
+    }
+}

@@ -181,7 +181,11 @@ fn write_metrics_name_their_time_and_server() {
     assert!(drawn.contains("Read at 03:12: Two primaries. Keep p: 7 acknowledged writes of s1 are lost"), "{drawn}");
     let drawn = picture(&crate::support::models::killed(), &view(), (80, 24));
     assert!(drawn.contains("▲ no connection to p: connection to p refused"), "{drawn}");
-    let drawn = picture(&crate::support::models::killed(), &view(), (160, 45));
+    let drawn = picture(
+        &crate::support::models::killed(),
+        &replab::ui::View { focus: replab::ui::Panel::Commits, zoom: true, ..view() },
+        (160, 45),
+    );
     assert!(drawn.contains("p is down. The commits that waited there got no answer."), "{drawn}");
 }
 
