@@ -288,6 +288,11 @@ fn group_summary(model: Model, report: &Report) -> String {
         model.verification.iter().flat_map(Verification::describe_writes_per_node).map(|(_, text)| text).collect();
     if !nodes.is_empty() {
         text.push_str(&format!("acknowledged writes on each node: {}\n", nodes.join("; ")));
+        for name in model.standbys_that_stay_behind() {
+            text.push_str(&format!(
+                "{name} has a delay or a recovery target: it may have received writes that it doesn't show\n"
+            ));
+        }
     }
     if let Some(lost) =
         model.verification.as_ref().and_then(|v| row_changes::describe_lost_changes(v.written.as_deref()?))

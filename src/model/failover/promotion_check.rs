@@ -40,6 +40,11 @@ impl Group {
                 "{chosen} replays no WAL after its recovery target ({target}), even if it has received it."
             ));
         }
+        if self.node(chosen).is_some_and(|node| node.apply_delay_ms().is_some() && node.recovery_target().is_none()) {
+            sentences.push(format!(
+                "{chosen} is delayed, but a promotion first replays all WAL that it has received. Only a recovery target keeps the older state."
+            ));
+        }
         for (p, bytes) in primaries {
             let state = if self.node(&p).is_some_and(Node::is_frozen) { "is frozen" } else { "runs" };
             sentences.push(format!(

@@ -62,13 +62,18 @@ fn report_exit(model: &mut ModelMut, name: &NodeName, is_back: bool) {
     let Some((node, exit)) = model.node(name).and_then(|node| Some((node, node.reported.exit?))) else { return };
     let may_be_asked = may_have_shells(model.view()) && exit.code.is_none_or(|code| code == 0);
     let (tone, text) = match requested_shutdown_mode(node, exit).filter(|_| may_be_asked) {
+        _ if recent_log(node, exit).any(|text| text == "shutdown at recovery target") => {
+            (Tone::Warn, format!("{name} has shut down at its recovery target, and does so again at each start"))
+        }
         Some("immediate") => {
             (Tone::Warn, format!("{name} was shut down by hand, in immediate mode: its next start recovers from WAL"))
         }
         Some(_) => (Tone::Warn, format!("{name} was shut down cleanly, by hand")),
         None if may_be_asked && is_back => (Tone::Warn, format!("{name} was down for a moment")),
         None if may_be_asked && model.shared.now.ms_since(exit.at) < LOG_DELAY_MS => return,
-        None if may_be_asked && exit.code.is_some() => (Tone::Warn, format!("{name} was shut down by hand")),
+        None if may_be_asked && exit.code.is_some() => {
+            (Tone::Warn, format!("{name} has shut down; its log may say why"))
+        }
         None => {
             let how = exit.code.map_or(String::new(), |code| format!(" (exit code {code})"));
             (Tone::Bad, format!("{name} went down unexpectedly{how}"))
@@ -80,6 +85,12 @@ fn report_exit(model: &mut ModelMut, name: &NodeName, is_back: bool) {
 
 /// "fast" for the log line "received fast shutdown request" (manual, "Shutting Down the Server").
 fn requested_shutdown_mode(node: &Node, exit: UnaskedExit) -> Option<&str> {
-    let recent = node.logs.iter().rev().take_while(|l| exit.seen.is_none_or(|at| at.ms_since(l.at) < LAST_ANSWER_MS));
-    recent.into_iter().find_map(|l| l.line.text.strip_prefix("received ")?.strip_suffix(" shutdown request"))
+    recent_log(node, exit).find_map(|text| text.strip_prefix("received ")?.strip_suffix(" shutdown request"))
+}
+
+/// What the server has logged since its last answer before the exit, the newest line first.
+fn recent_log(node: &Node, exit: UnaskedExit) -> impl Iterator<Item = &str> {
+    let recent =
+        node.logs.iter().rev().take_while(move |l| exit.seen.is_none_or(|at| at.ms_since(l.at) < LAST_ANSWER_MS));
+    recent.map(|l| l.line.text.as_str())
 }

@@ -110,3 +110,21 @@ fn delay_and_recovery_target_are_shown() {
         }
     }
 }
+
+#[test]
+fn shutdown_at_the_recovery_target_is_not_blamed_on_a_person() {
+    let mut lab = Lab::with(None);
+    observe_standby(&mut lab, "s1", Kind::Plain, 100);
+    lab.state("s1", NodeState::Exited(Some(0)));
+    log(&mut lab, "s1", "shutdown at recovery target");
+    lab.wait_ms(2_000);
+    assert!(lab.logged("s1 has shut down at its recovery target") && !lab.logged("by hand"), "{}", lab.last_message());
+}
+
+#[test]
+fn promotion_of_a_delayed_standby_warns_that_it_replays_everything() {
+    let mut lab = Lab::with(None);
+    observe_standby(&mut lab, "s1", Kind::Delayed, 100);
+    lab.command("promote s1");
+    assert!(lab.logged("a promotion first replays all WAL"), "{}", lab.last_message());
+}
