@@ -58,16 +58,17 @@ impl<R: Nodes> Repair<'_, R> {
 
     async fn run_under(&self, hold: &mut Hold, catalogs: &Catalogs<'_>, tables: &[Table]) -> Result<()> {
         let unchanged = |why: Failure| Failure(format!("nothing was changed: {why}"));
-        let mut held: BTreeSet<&str> = tables.iter().map(|table| table.name.as_str()).collect();
-        let constraints = self.read_constraints(&held).await.map_err(unchanged)?;
+        let mut held_tables: BTreeSet<&str> = tables.iter().map(|table| table.name.as_str()).collect();
+        let constraints = self.read_constraints(&held_tables).await.map_err(unchanged)?;
         for name in constraints.iter().flat_map(|constraint| &constraint.tables) {
-            held.insert(name);
-            held.extend(catalogs.tables_holding_rows_of(name));
+            held_tables.insert(name);
+            held_tables.extend(catalogs.tables_holding_rows_of(name));
         }
         // A lesson's table may call its functions: they get no more privileges than the lesson has.
-        let as_lesson = held.iter().any(|name| catalogs.is_lesson_owned(name));
-        let (held, deadline): (Vec<&str>, _) = (held.into_iter().collect(), Instant::now() + LOCK_PATIENCE);
-        while let Err(failure) = hold.stop_writers(&held).await {
+        let as_lesson = held_tables.iter().any(|name| catalogs.is_lesson_owned(name));
+        let (held_tables, deadline): (Vec<&str>, _) =
+            (held_tables.into_iter().collect(), Instant::now() + LOCK_PATIENCE);
+        while let Err(failure) = hold.stop_writers(&held_tables).await {
             session::pause_if_locked(failure, deadline).await.map_err(unchanged)?;
         }
         if !self.is_blocked {

@@ -76,10 +76,10 @@ impl<R: Nodes> Ddl<'_, R> {
 
     /// Repeats the change until it has got its locks, and all tables that it touches are held.
     async fn prepare(&self, hold: &mut Hold, sessions: &mut [Session]) -> Result<Prepared> {
-        let (mut held, deadline) = (BTreeSet::new(), Instant::now() + LOCK_PATIENCE);
+        let (mut held_tables, deadline) = (BTreeSet::new(), Instant::now() + LOCK_PATIENCE);
         session::query_all(sessions, waits::SHORT_LOCK_TIMEOUT).await?;
         loop {
-            let failure = match self.attempt(hold, sessions, &mut held).await {
+            let failure = match self.attempt(hold, sessions, &mut held_tables).await {
                 Ok(Some(prepared)) => return Ok(prepared),
                 Ok(None) => None,
                 Err(failure) => Some(failure),
@@ -93,21 +93,21 @@ impl<R: Nodes> Ddl<'_, R> {
         }
     }
 
-    /// Leaves a transaction open in each session. None: the change touched tables that weren't held, and they are in `held` now.
+    /// Leaves a transaction open in each session. None: the change touched tables that weren't held, and they are in `held_tables` now.
     async fn attempt(
         &self,
         hold: &mut Hold,
         sessions: &mut [Session],
-        held: &mut BTreeSet<String>,
+        held_tables: &mut BTreeSet<String>,
     ) -> Result<Option<Prepared>> {
-        hold.stop_writers(&held.iter().map(String::as_str).collect::<Vec<_>>()).await?;
+        hold.stop_writers(&held_tables.iter().map(String::as_str).collect::<Vec<_>>()).await?;
         self.drain_subscriptions().await?;
-        let servers = sessions.iter_mut().map(|session| run_change(session, self.text, held));
+        let servers = sessions.iter_mut().map(|session| run_change(session, self.text, held_tables));
         let mut attempt = Attempt { servers: session::all_or_first_error(servers).await? };
         attempt.refuse_row_changes_and_lost_filters().map_err(Failure)?;
         let needed = attempt.tables_to_hold();
-        if !needed.is_subset(held) {
-            held.extend(needed);
+        if !needed.is_subset(held_tables) {
+            held_tables.extend(needed);
             return Ok(None);
         }
         let (added, touched) = (attempt.tables_to_publish(), attempt.touched_tables());
@@ -119,7 +119,7 @@ impl<R: Nodes> Ddl<'_, R> {
         let report = attempt.compare(&touched).map_err(Failure)?;
         let outdated = self.placed.iter().filter(|one| attempt.is_outdated(one, &touched)).cloned().collect();
         let ids = session::query_all(sessions, ddl::TRANSACTION_ID).await?;
-        self.record_steps(held, &added);
+        self.record_steps(held_tables, &added);
         Ok(Some(Prepared {
             report: SchemaChange { published: added.into_iter().collect(), ..report },
             outdated,
@@ -127,9 +127,9 @@ impl<R: Nodes> Ddl<'_, R> {
         }))
     }
 
-    fn record_steps(&self, held: &BTreeSet<String>, added: &BTreeSet<String>) {
-        if !held.is_empty() {
-            let tables = joined(held, ", ");
+    fn record_steps(&self, held_tables: &BTreeSet<String>, added: &BTreeSet<String>) {
+        if !held_tables.is_empty() {
+            let tables = joined(held_tables, ", ");
             self.op
                 .steps
                 .record_note(format!("(a trigger rejects writes to {tables}, and the subscriptions catch up)"));
@@ -204,9 +204,9 @@ impl<R: Nodes> Ddl<'_, R> {
 }
 
 /// Runs the change in a new transaction, and reads the catalogs before and after it.
-async fn run_change(session: &mut Session, text: &str, held: &BTreeSet<String>) -> Result<ServerChange> {
+async fn run_change(session: &mut Session, text: &str, held_tables: &BTreeSet<String>) -> Result<ServerChange> {
     let mut before = read_snapshot(session).await?;
-    read_checksums(session, &mut before, held).await?;
+    read_checksums(session, &mut before, held_tables).await?;
     let locks = session.try_query(&ddl::begin_and_run(text)).await?.map_err(|error| {
         let Failure(why) = session.describe_error(&error);
         // This SQLSTATE has other causes, too; the message only chooses a hint here.
