@@ -415,7 +415,11 @@ fn replay_writes_every_format() {
     assert_eq!(cases, json.steps.len() + 2);
     assert!(!junit.contains("<failure"), "{junit}");
     let html = read("out.html");
-    assert_eq!(parsed(&html).descendants().filter(|n| n.has_tag_name("figure")).count(), 3);
+    let figures = |class: &str| {
+        parsed(&html).descendants().filter(|n| n.has_tag_name("figure") && attribute(*n, "class") == class).count()
+    };
+    assert_eq!(figures(""), 3, "lag, latency and throughput");
+    assert!(figures("timeline") >= 2, "both failovers");
     assert!(json.verdict == "sound" && json.writes.lost > 0, "{json:?}");
     let verdict = ". No guarantee was broken: ";
     assert!(html.contains(verdict), "{html}");
