@@ -170,7 +170,7 @@ fn what_cannot_be_seen_is_inconclusive_and_fails_only_with_strict() {
         assert!(read(&env, "exam.xml").contains(element));
     }
     let unlogged = retrying(
-        &ORDERS.replace("TABLE", "UNLOGGED TABLE"),
+        "CREATE UNLOGGED TABLE orders (ref int)",
         r#"q -c "INSERT INTO orders (ref) VALUES ($n)""#,
         COUNT_ORDERS,
     );
