@@ -86,7 +86,7 @@ impl Shared {
 
     /// All events from the first one on, each with the screen that it makes, until one has this text.
     pub fn sent_until(&self, wanted: &str) -> String {
-        let (mut all, mut cells) = (String::new(), vec![' '; 80 * 30]);
+        let (mut all, mut cells) = (String::new(), vec![' '; 80 * usize::from(30 + replab::ui::NARROW_PAGE.1)]);
         for line in BufReader::new(self.ask("GET /WORD/events/0", "127.0.0.1", "")).lines().take(3_000) {
             let line = line.unwrap();
             let Some(event) = line.strip_prefix("data: ") else { continue };
