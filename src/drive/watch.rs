@@ -22,7 +22,10 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after the query failed on a server: each failure is a line in its log.
 const ERROR_PAUSE: Duration = Duration::from_secs(2);
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the command waits for a login.
+const FIRST_LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Nothing waits for a later one, and a loaded machine is slow to open a session.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How much longer than `statement_timeout` an answer may take.
 const GRACE: Duration = Duration::from_secs(1);
 
@@ -72,9 +75,9 @@ impl Reader {
 }
 
 /// The samples report why a server accepts no connection, so the reason is dropped here.
-async fn log_in<R: Nodes>(lab: Arc<Context<R>>, node: NodeName) -> (NodeName, Option<WatchSession>) {
+async fn log_in<R: Nodes>(lab: Arc<Context<R>>, node: NodeName, limit: Duration) -> (NodeName, Option<WatchSession>) {
     let Ok(control) = lab.control_connection(&node) else { return (node, None) };
-    let opened = timeout(LOGIN_TIMEOUT, WatchSession::open(control.address(), &lab.passwords.lesson)).await;
+    let opened = timeout(limit, WatchSession::open(control.address(), &lab.passwords.lesson)).await;
     (node, opened.ok().and_then(Result::ok))
 }
 
@@ -90,7 +93,9 @@ async fn read_round(readers: &mut Readers, query: &str) -> Vec<(NodeName, WatchA
 /// The first reading of every node. It fails if the query fails on every server that answers.
 pub(super) async fn read_all_nodes(op: &Operation<impl Nodes>, query: &str) -> ActionResult {
     op.steps.record_note(format!("every node, again and again, read-only as replab_lesson: {query}"));
-    let sessions = join_all(op.lab.node_names().into_iter().map(|node| log_in(Arc::clone(&op.lab), node))).await;
+    let sessions =
+        join_all(op.lab.node_names().into_iter().map(|node| log_in(Arc::clone(&op.lab), node, FIRST_LOGIN_TIMEOUT)))
+            .await;
     let mut readers: Readers =
         sessions.into_iter().map(|(node, session)| (node, Reader { session, ..Reader::default() })).collect();
     let answers = read_round(&mut readers, query).await;
@@ -114,7 +119,7 @@ pub fn spawn_watch<R: Runtime>(lab: &Arc<Context<R>>, id: OpId, query: String) -
 
 /// A node that stops answering delays one round. Logging in again delays none.
 async fn read_in_rounds<R: Runtime>(lab: Arc<Context<R>>, id: OpId, query: String, mut readers: Readers) {
-    let (mut logins, mut logging_in, mut had_changes) = (JoinSet::new(), BTreeSet::new(), false);
+    let (mut logins, mut logging_in, mut is_busy) = (JoinSet::new(), BTreeSet::new(), false);
     loop {
         while let Some(Ok((node, session))) = logins.try_join_next() {
             logging_in.remove(&node);
@@ -124,16 +129,16 @@ async fn read_in_rounds<R: Runtime>(lab: Arc<Context<R>>, id: OpId, query: Strin
         readers.retain(|node, _| nodes.contains(node));
         for node in nodes {
             if readers.get(&node).is_none_or(|reader| reader.session.is_none()) && logging_in.insert(node.clone()) {
-                logins.spawn(log_in(Arc::clone(&lab), node));
+                logins.spawn(log_in(Arc::clone(&lab), node, LOGIN_TIMEOUT));
             }
         }
         let changes = read_round(&mut readers, &query).await;
         // A slow query keeps the servers busy half of the time at most.
-        let (least, has_changes) = (began.elapsed() * 2, !changes.is_empty());
-        if has_changes {
+        let (least, is_changed) = (began.elapsed() * 2, !changes.is_empty());
+        if is_changed {
             lab.send_to_model(Msg::Watched(id, changes)).await;
         }
-        sleep_until(began + least.max(if has_changes && had_changes { BUSY_INTERVAL } else { INTERVAL })).await;
-        had_changes = has_changes;
+        sleep_until(began + least.max(if is_changed && is_busy { BUSY_INTERVAL } else { INTERVAL })).await;
+        is_busy = is_changed;
     }
 }
