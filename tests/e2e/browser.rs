@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use replab::model::network::links::DirectionFaults;
+use replab::recording::{RecordingIndex, shipped};
 use replab::relay::{DialTarget, ListenAddress, Relay, RelayFaults};
-use replab::scenario::{self, SHIPPED};
+use replab::scenario::SHIPPED;
 use serde_json::json;
 
 use crate::e2e::share::{LESSON, Shared, lesson};
@@ -44,7 +45,8 @@ fn choose(browser: &mut Browser, choice: usize) {
 fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
     let env = TestEnv::prepared(Backend::Process);
     run(&env, &["export", "07", "--page", "07.html"]);
-    let script = scenario::load("07").unwrap().script;
+    let (_, recording) = shipped::find_shipped_recording("07").unwrap();
+    let script = RecordingIndex::load(recording).unwrap().1.shared.script.unwrap();
     for (size, scheme) in [((390, 720), "light"), ((1280, 720), "light"), ((1920, 1080), "dark")] {
         let mut browser = Browser::start(size);
         browser.call(
