@@ -110,8 +110,8 @@ fn page_hides_a_solution_until_asked_and_slows_quick_events_down() {
     assert!(!text.contains("any 1") && !text.contains("look here") && text.contains("play the solution"), "{text}");
     browser.click("article:not([hidden]) .solution summary");
     browser.until_text("sync any 1 (s1, s2)");
-    // Setting the rule took milliseconds.
-    browser.click("#on");
+    // Setting the rule took milliseconds, and is still shown five frames later.
+    (0..5).for_each(|_| browser.press("."));
     browser.until_text("Slowed down · sync any 1 (s1, s2)");
     browser.press("End");
     browser.until_text("Next lesson");

@@ -65,7 +65,7 @@ const player = (animation, live) => {
     $("bar").setAttribute("aria-valuetext", $("clock").textContent);
     // At a text the next action may have begun already, and it may be a task's solution.
     const from = texts.length > 0 && !live ? animation.stops[text] ?? 0 : 0;
-    const action = animation.marks.findLast(([at]) => from <= at && at <= frame)?.[1] ?? "";
+    const action = animation.marks.findLast(([at, , isChapter]) => !isChapter && from <= at && at <= frame)?.[1] ?? "";
     const isSlowed = animation.slowed?.some(([first, end]) => first <= frame && frame <= end);
     $("act").textContent = atStop ? "" : [isSlowed && "Slowed down", action].filter(Boolean).join(" · ");
     live?.moved(frame, texts[text]);
