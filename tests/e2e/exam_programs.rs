@@ -29,6 +29,12 @@ const SCHEMA: &str = "
     CREATE PROCEDURE place(r int) LANGUAGE sql AS 'INSERT INTO orders (ref) VALUES (r)';
     CREATE FUNCTION placed(r int) RETURNS int LANGUAGE sql AS 'INSERT INTO orders (ref) VALUES (r) RETURNING id'";
 
+/// The examined command. It sets a password with one SCRAM iteration: without optimisation, the usual 4,096 would delay each reconnect.
+const HAND_OVER: &str = r#"psql -Xq <<'END' || exit
+ALTER ROLE CURRENT_USER PASSWORD 'SCRAM-SHA-256$1:c2FsdA==$cckgz89wR9B4zK8pCACGw/HQtRdxREEQNun3mKPaW8Y=:MA/csODD3lvy6HfD+XEMAfXUt8BP3zLZZMTxWgyCEBE='
+END
+printf %s "host=$PGHOST port=$PGPORT user=$PGUSER dbname=$PGDATABASE password=test" >url.new; mv url.new url; exec sleep 600"#;
+
 /// A lock keeps the exam from closing its lab while a writer still counts. The query of `--check` only waits for it, and returns no row.
 const COUNTING: &str = "SELECT pg_advisory_lock_shared(1)";
 const COUNTED: &str = "SELECT pg_advisory_unlock_all()";
@@ -310,7 +316,7 @@ fn examine(backend: Backend, seed: u64, trials: &[&'static str]) -> String {
     let (env, program, tally) = (TestEnv::prepared(backend), Program::generate(seed, trials), Tally::default());
     std::fs::write(env.path().join("wait.sql"), WAIT_FOR_COUNTS).unwrap();
     let mut command = env.replab(&["exam", "--json", "--start", "60s", "--check", "wait.sql", "--only", program.trial]);
-    command.args(["--", "sh", "-c", r#"printf %s "$DATABASE_URL" >url.new; mv url.new url; exec sleep 600"#]);
+    command.args(["--", "sh", "-c", HAND_OVER]);
     command.current_dir(env.path()).stdin(Stdio::null());
     let url_file = env.path().join("url");
     let output = block_on(async {
