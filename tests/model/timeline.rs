@@ -91,6 +91,16 @@ fn nothing_is_called_lost_or_safe_before_verify() {
 }
 
 #[test]
+fn late_sample_does_not_undo_a_promotion() {
+    let mut story = Story::new(1);
+    story.run(2).command("cut p s1").run(1).promote("s1");
+    story.lab.observe("s1", crate::support::simulated::standby(41 * 1_024));
+    story.lab.wait_ms(100);
+    story.run(1);
+    assert_eq!(states(&story.lab.model, "s1"), [LaneState::Standby, LaneState::CutOff, LaneState::Primary]);
+}
+
+#[test]
 fn split_brain_shows_two_primaries_and_the_writes_of_each() {
     let lab = split_brain().lab.model;
     assert_eq!(brackets(&lab, BracketKind::SplitBrain), ["split brain: p and s1 are primaries"]);

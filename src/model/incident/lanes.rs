@@ -174,6 +174,8 @@ fn node_state(model: Model, node: &Node, before: LaneState) -> LaneState {
         NodeState::Created | NodeState::Running => match before {
             _ if is_sampled && node.reported.unreachable => LaneState::NoAnswer,
             _ if is_sampled && node.is_primary() => LaneState::Primary,
+            // A sample that began before a promotion may arrive after it.
+            LaneState::Primary if is_sampled && model.primary.as_ref() == Some(&node.name) => LaneState::Primary,
             _ if is_sampled => standby_state(model, node),
             _ if before == LaneState::Frozen || (before == LaneState::Absent && node.phase.is_none()) => before,
             _ => LaneState::Starting,
