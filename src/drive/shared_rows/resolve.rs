@@ -58,31 +58,25 @@ impl<R: Nodes> Repair<'_, R> {
 
     async fn run_under(&self, hold: &mut Hold, catalogs: &Catalogs<'_>, tables: &[Table]) -> Result<()> {
         let unchanged = |why: Failure| Failure(format!("nothing was changed: {why}"));
-        let mut held_tables: BTreeSet<&str> = tables.iter().map(|table| table.name.as_str()).collect();
-        let constraints = self.read_constraints(&held_tables).await.map_err(unchanged)?;
-        for name in constraints.iter().flat_map(|constraint| &constraint.tables) {
-            held_tables.insert(name);
-            held_tables.extend(catalogs.tables_holding_rows_of(name));
-        }
-        // A lesson's table may call its functions: they get no more privileges than the lesson has.
-        let as_lesson = held_tables.iter().any(|name| catalogs.is_lesson_owned(name));
-        let (held_tables, deadline): (Vec<&str>, _) =
-            (held_tables.into_iter().collect(), Instant::now() + LOCK_PATIENCE);
+        let names: Vec<&str> = tables.iter().map(|table| table.name.as_str()).collect();
+        let constraints = self.read_constraints(&names).await.map_err(unchanged)?;
+        let (held_tables, deadline) =
+            (with_related_tables(catalogs, names, &constraints), Instant::now() + LOCK_PATIENCE);
         while let Err(failure) = hold.stop_writers(&held_tables).await {
             session::pause_if_locked(failure, deadline).await.map_err(unchanged)?;
         }
         if !self.is_blocked {
-            return self.replace_differing_rows(tables, &constraints, as_lesson).await.map_err(unchanged);
+            return self.replace_differing_rows(catalogs, tables).await.map_err(unchanged);
         }
         for table in tables {
             self.unblock_replication(table).await?;
         }
-        let replaced = self.replace_differing_rows(tables, &constraints, as_lesson).await;
+        let replaced = self.replace_differing_rows(catalogs, tables).await;
         replaced.map_err(|why| Failure(format!("replication continues, but each server keeps its own rows: {why}")))
     }
 
-    async fn read_constraints(&self, tables: &BTreeSet<&str>) -> Result<Vec<Constraint>> {
-        let query = constraints::unenforced_on(&tables.iter().copied().collect::<Vec<_>>());
+    async fn read_constraints(&self, tables: &[&str]) -> Result<Vec<Constraint>> {
+        let query = constraints::unenforced_on(tables);
         let rows = session::run_apart(&self.op.lab, &self.pair.nodes[1 - self.keep], &query).await?;
         let parse = |row: Vec<Option<String>>| {
             let [name, table, referenced, violations] = row.try_into().ok()?;
@@ -92,12 +86,7 @@ impl<R: Nodes> Repair<'_, R> {
         all.ok_or_else(|| Failure("the constraints can't be read".to_owned()))
     }
 
-    async fn replace_differing_rows(
-        &self,
-        tables: &[Table],
-        constraints: &[Constraint],
-        as_lesson: bool,
-    ) -> Result<()> {
+    async fn replace_differing_rows(&self, catalogs: &Catalogs<'_>, tables: &[Table]) -> Result<()> {
         let (lab, nodes) = (&self.op.lab, &self.pair.nodes);
         let mut comparison = Comparison { op: self.op, nodes, is_held: true, result: DiffResult::default() };
         let differing = comparison.compare(tables).await?;
@@ -110,6 +99,11 @@ impl<R: Nodes> Repair<'_, R> {
         if differing.is_empty() {
             return Ok(());
         }
+        let names: Vec<&str> = differing.iter().map(|diff| diff.table.name.as_str()).collect();
+        let constraints = self.read_constraints(&names).await?;
+        // A lesson's table may call its functions: they get no more privileges than the lesson has.
+        let as_lesson =
+            with_related_tables(catalogs, names, &constraints).iter().any(|name| catalogs.is_lesson_owned(name));
         // Two rows may have swapped the values of a unique column: so all are deleted before any is inserted.
         let (mut deletes, mut inserts) = (Vec::new(), Vec::new());
         let mut source = Session::open(lab, &nodes[self.keep], as_lesson).await?;
@@ -127,9 +121,9 @@ impl<R: Nodes> Repair<'_, R> {
         let mut sessions = Hold::open_unreplicated_sessions(lab, other, as_lesson, true).await?;
         let target = &mut sessions[0];
         target.query("BEGIN").await?;
-        let before = read_violations(target, constraints).await?;
+        let before = read_violations(target, &constraints).await?;
         self.run_and_show(target, &text).await?;
-        if let Some((number, key)) = read_violations(target, constraints).await?.difference(&before).next() {
+        if let Some((number, key)) = read_violations(target, &constraints).await?.difference(&before).next() {
             return Err(self.describe_violation(&constraints[*number], key));
         }
         target.query("COMMIT").await.map(drop)
@@ -197,6 +191,19 @@ impl<R: Nodes> Repair<'_, R> {
         }
         session.query(text).await.map(drop)
     }
+}
+
+/// These tables, and those that checking the constraints reads. A name may occur twice.
+fn with_related_tables<'a>(
+    catalogs: &'a Catalogs<'_>,
+    mut names: Vec<&'a str>,
+    constraints: &'a [Constraint],
+) -> Vec<&'a str> {
+    for name in constraints.iter().flat_map(|constraint| &constraint.tables) {
+        names.push(name);
+        names.extend(catalogs.tables_holding_rows_of(name));
+    }
+    names
 }
 
 fn require_repairable(table: &Table) -> Result<()> {
