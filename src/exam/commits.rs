@@ -326,7 +326,7 @@ impl<'a> Committed<'a> {
         if report.metrics.partial_transactions == 1 {
             let tables: BTreeSet<&str> = self.history.0[index].transaction.tables().collect();
             let why = format!(
-                "Half a transaction was committed. Its first write, to {}, was rolled back when the connection ended. \
+                "Half a transaction was committed. Its writes to {} were rolled back when the connection ended. \
                  The program sent only the rest, which {}.",
                 joined(tables, ", "),
                 row.describe()

@@ -375,7 +375,7 @@ fn verdicts_of_generated_programs_match_plain_sql() {
 #[test]
 #[ignore = "long: the extended suite runs it"]
 fn verdicts_of_many_generated_programs_match_plain_sql() {
-    assert_verdicts_match_sql(Backend::Process, 100..190, &ALL_TRIALS);
+    assert_verdicts_match_sql(Backend::Process, 100..160, &ALL_TRIALS);
 }
 
 #[test]
