@@ -72,9 +72,9 @@ async fn start_cluster(op: &Operation<impl Runtime>, topology: &Topology) -> Act
     let ms = started.elapsed().as_millis() as u64;
     startup.standbys.iter().for_each(|plan| reset_retry_interval(lab, plan.name.clone()));
     // The next command may name any node, and needs to know its role.
-    let sampled =
+    let reads =
         topology.nodes.iter().map(|plan| async { Some((plan.name.clone(), lab.read_sample(&plan.name).await?)) });
-    let samples = join_all(sampled).await.into_iter().flatten().collect();
+    let samples = join_all(reads).await.into_iter().flatten().collect();
     topology.nodes.iter().for_each(|plan| member::spawn_sampler(lab, &plan.name));
     link::clients::update_client_relays(op).await?;
     let direct_links = lab.no_relay_reason().clone();

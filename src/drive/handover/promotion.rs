@@ -84,12 +84,9 @@ pub async fn report_writable(op: &Operation<impl Nodes>, node: &NodeName) {
 
 /// Reports the unlogged tables of a node that was just promoted: they are all empty (manual, CREATE TABLE, UNLOGGED).
 pub async fn report_unlogged_tables(op: &Operation<impl Nodes>, node: &NodeName, control: &Control) {
-    match control.unlogged_tables().await {
-        Ok(tables) if tables.is_empty() => {}
-        Ok(tables) => op.report_progress(Milestone::UnloggedTables(node.clone(), tables)).await,
-        Err(why) => {
-            op.steps.record_note(format!("{node}: unknown whether unlogged tables have lost their rows: {why}"))
-        }
+    let tables = control.with_long_timeout().unlogged_tables().await.map_err(|why| why.to_string());
+    if !tables.as_ref().is_ok_and(Vec::is_empty) {
+        op.report_progress(Milestone::UnloggedTables(node.clone(), tables)).await;
     }
 }
 

@@ -49,8 +49,15 @@ pub fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Milestone)
 }
 
 /// Reports the unlogged tables that are empty on a promoted node.
-pub fn record_unlogged_tables(model: &mut ModelMut, id: OpId, node: &NodeName, tables: Vec<String>) {
+pub fn record_unlogged_tables(model: &mut ModelMut, id: OpId, node: &NodeName, listed: Result<Vec<String>, String>) {
     const NAMED: usize = 5;
+    let tables = match listed {
+        Ok(tables) => tables,
+        Err(why) => {
+            let text = format!("any unlogged tables are empty on {node}, but the lab could not list them: {why}");
+            return model.log(Actor::Lab, Tone::Warn, text);
+        }
+    };
     let more = if tables.len() > NAMED { format!(" and {} more", tables.len() - NAMED) } else { String::new() };
     let (subject, has) = if tables.len() == 1 { ("table", "has lost its") } else { ("tables", "have lost their") };
     let text = format!(

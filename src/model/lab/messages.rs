@@ -301,8 +301,8 @@ pub enum Milestone {
     Open(NodeName),
     /// All other nodes that answer follow it.
     Followed,
-    /// These unlogged tables are empty on the node that was promoted.
-    UnloggedTables(NodeName, Vec<String>),
+    /// These unlogged tables are empty on the node that was promoted; or why they could not be listed.
+    UnloggedTables(NodeName, Result<Vec<String>, String>),
     /// The rows that only the rejoining node has were counted; nothing is deleted yet.
     Counted(WriteIds),
     /// Some of the cases to compare are measured.

@@ -11,7 +11,7 @@ use crate::pg::conf::Setting;
 use crate::pg::control::sample::query_server_identity;
 use crate::pg::control::session::{ControlSession, ServerIdentity};
 use crate::pg::control::setup::parse_history_line;
-use crate::pg::control::{CALL_TIMEOUT, Control, ControlError, with_timeout};
+use crate::pg::control::{Control, ControlError, with_timeout};
 use crate::pg::quote::is_setting_name;
 use crate::pg::secret::Passwords;
 use crate::pg::sql;
@@ -144,7 +144,7 @@ impl Control {
                 let session = ControlSession::log_in(self.address(), &password, &database).await?;
                 session.query_first_column(sql::UNLOGGED_TABLES).await
             };
-            let found = with_timeout(CALL_TIMEOUT, read).await?;
+            let found = with_timeout(self.deadline, read).await?;
             tables.extend(found.iter().map(|table| format!("{table} (database {database})")));
         }
         Ok(tables)
