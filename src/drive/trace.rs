@@ -22,7 +22,7 @@ use crate::pg::traced_commit::{BEGIN_AND_WRITE, OpenTransaction};
 use crate::relay::{Passage, RelaySite, TraceRequest};
 use crate::runtime::Nodes;
 
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The operation waits this long for the answer and the replies, plus the delays of the links, but no longer than [`MAX_PATIENCE`].
 const PATIENCE: Duration = Duration::from_secs(2);
 const MAX_PATIENCE: Duration = Duration::from_secs(10);

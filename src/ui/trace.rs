@@ -126,7 +126,7 @@ impl Diagram<'_> {
     /// The current arrow's sentence or the summary, and what the diagram leaves out.
     fn text(&self, area: Rect, lanes: &Lanes) -> Vec<Line<'static>> {
         let (trace, width, is_tall) = (self.trace, usize::from(area.width), area.height >= TALL);
-        let mut lines = if let Some(event) = self.selected {
+        let mut text = if let Some(event) = self.selected {
             prose::wrap(&trace.describe_event(event), self.theme.strong, width)
         } else {
             let [long, short] = trace.summaries(self.now);
@@ -134,12 +134,12 @@ impl Diagram<'_> {
             prose::wrap(&summary, self.theme.strong.patch(widgets::tone(self.theme, trace.tone())), width)
         };
         if is_tall || trace.clock == TraceClock::ClientRelay {
-            lines.extend(prose::wrap(trace.clock.description(), self.theme.dim, width));
+            text.extend(prose::wrap(trace.clock.description(), self.theme.dim, width));
         }
         if lanes.omitted > 0 {
-            lines.push(Line::styled(format!("{} more standbys don't fit.", lanes.omitted), self.theme.dim));
+            text.push(Line::styled(format!("{} more standbys don't fit.", lanes.omitted), self.theme.dim));
         }
-        lines
+        text
     }
 
     fn draw_arrow(&self, buf: &mut Buffer, line: Rect, lanes: &Lanes, event: &TraceEvent) {

@@ -172,7 +172,7 @@ impl CommitTrace {
     /// What a reply means for the commit, as the end of a sentence.
     fn describe_effect(&self, reply: &TraceEvent) -> String {
         let (primary, Some(standby)) = (&self.plan.primary, reply.standby()) else { return String::new() };
-        let state = self.at_commit.states.get(standby).copied();
+        let role = self.at_commit.states.get(standby).copied();
         match self.required_stage() {
             _ if self.releasing_reply() == Some(reply) => ": this reply releases the commit".to_owned(),
             _ if reply.to.node() != Some(primary) => format!("; {primary} doesn't get this reply"),
@@ -180,8 +180,8 @@ impl CommitTrace {
                 format!("; {primary} has already answered the client")
             }
             None => format!("; {primary} doesn't wait for this"),
-            Some(_) if matches!(state, Some(SyncState::Async | SyncState::Potential)) => {
-                format!("; this doesn't count, because {standby} is {}", state.unwrap_or_default())
+            Some(_) if matches!(role, Some(SyncState::Async | SyncState::Potential)) => {
+                format!("; this doesn't count, because {standby} is {}", role.unwrap_or_default())
             }
             Some(stage) if reply.message < stage => format!("; the commit needs \"{}\"", stage.label()),
             Some(stage) if self.first_reply(standby, stage) == Some(reply) => "; this reply counts".to_owned(),
