@@ -190,7 +190,8 @@ impl<'a> Model<'a> {
 
     /// Whether the link between two nodes is cut, in one direction at least.
     pub fn is_link_cut(self, a: &NodeName, b: &NodeName) -> bool {
-        self.shared.links.is_cut(&LinkEnd::Node(a.clone()), &LinkEnd::Node(b.clone()))
+        let links = &self.shared.links;
+        !links.is_healthy() && links.is_cut(&LinkEnd::Node(a.clone()), &LinkEnd::Node(b.clone()))
     }
 
     /// Whether `from` connects to `to`, or would if it ran: clients to every node, a standby to its upstream, a subscriber to its publisher.

@@ -95,11 +95,12 @@ pub(super) fn glyphs(buf: &mut Buffer, glyphs: Glyphs) {
 
 /// Removes what turns the reading direction or moves the cursor, from any source. Clipping misses it: it has no width of its own.
 pub(super) fn strip_control_chars(buf: &mut Buffer) {
-    for cell in buf
-        .content
-        .iter_mut()
-        .filter(|cell| cell.symbol().len() > 1 && cell.symbol().chars().any(is_terminal_control_char))
-    {
+    let has_control_char = |symbol: &str| match symbol.as_bytes() {
+        // Nearly all cells: ASCII, or a line, block or dot from U+2080 to U+2FFF.
+        [_] | [0xE2, 0x82..=0xBF, _] => false,
+        _ => symbol.chars().any(is_terminal_control_char),
+    };
+    for cell in buf.content.iter_mut().filter(|cell| has_control_char(cell.symbol())) {
         let rest: String = cell.symbol().chars().filter(|c| !is_terminal_control_char(*c)).collect();
         cell.set_symbol(if rest.is_empty() { "\u{fffd}" } else { &rest });
     }
