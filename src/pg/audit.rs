@@ -62,13 +62,21 @@ impl Audit<'_> {
         tokio::time::timeout(TIMEOUT, work).await.unwrap_or(Err(ControlError::Timeout(TIMEOUT)))
     }
 
+    /// Tries each password: a standby's control connection may have logged in before the standby replayed the lab's own.
     async fn connect(&self) -> Result<PgConnection, ControlError> {
-        let (address, passwords) = (self.server.address(), self.server.passwords());
-        // The one that worked last comes first.
-        let password = passwords.first().ok_or(ControlError::Malformed("no password to log in with".to_owned()))?;
-        let client = PgConnection::open(address, (sql::CONTROL_ROLE, password), self.database, "replab exam").await;
-        let client = client.map_err(|why| ControlError::from_connect_error(address, why))?;
-        client.batch_execute(sql::SESSION).await?;
-        Ok(client)
+        let address = self.server.address();
+        let mut refused = ControlError::Malformed("no password to log in with".to_owned());
+        for password in &self.server.passwords() {
+            let client = PgConnection::open(address, (sql::CONTROL_ROLE, password), self.database, "replab exam").await;
+            match client.map_err(|why| ControlError::from_connect_error(address, why)) {
+                Ok(client) => {
+                    client.batch_execute(sql::SESSION).await?;
+                    return Ok(client);
+                }
+                Err(error) if error.is_wrong_password() => refused = error,
+                Err(error) => return Err(error),
+            }
+        }
+        Err(refused)
     }
 }
