@@ -176,7 +176,7 @@ fn a_cut_leaves_the_position_on_the_screen() {
         let pairs = link.parse::<LinkSelector>().unwrap().directed_pairs(model.groups[0].node_names());
         model.shared.links.inject(pairs, LinkFaultKind::Cut);
     }
-    let drawn = (22..26).map(|height| {
+    let drawn = (20..26).map(|height| {
         let steps = vec![Step::new("say", StepKind::Say("A line.".into()))];
         let mut model = model.clone();
         model.shared.script =

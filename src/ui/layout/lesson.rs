@@ -52,12 +52,16 @@ impl PaneAllocator<'_> {
     }
 
     fn height_above_text(&self, body: Rect) -> u16 {
-        let Some(spare) = body.height.checked_sub(20) else { return (body.height * 38 / 100).max(PANEL_HEIGHT) };
+        if body.height < 19 {
+            return (body.height * 40 / 100).max(PANEL_HEIGHT);
+        }
         let steps = self.model.shared.script.iter().flat_map(|script| &script.steps);
         let has_diagram =
             steps.flat_map(|step| &step.highlights).filter_map(Panel::for_highlight).any(Panel::is_diagram);
-        let text = 20 - if has_diagram { DIAGRAM.1 } else { USUAL_HEIGHT };
-        body.height - (text + spare / 2).min((body.height * 30 / 100).max(15))
+        let least = if has_diagram { DIAGRAM.1 } else { USUAL_HEIGHT };
+        let text = (20 - least + body.height.saturating_sub(20) / 2).min((body.height * 30 / 100).max(15));
+        // At 80x24 the time bar of the past takes its line from the text.
+        (body.height - text).max(least)
     }
 
     /// Side by side on a wide screen. Else the cluster is above the panel; in few lines it is beside a table, or has only one line.
