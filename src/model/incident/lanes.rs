@@ -171,15 +171,21 @@ fn node_state(model: Model, node: &Node, before: LaneState) -> LaneState {
         NodeState::Frozen => LaneState::Frozen,
         NodeState::Exited(_) => LaneState::Down,
         NodeState::Unknown => LaneState::NoAnswer,
-        NodeState::Created | NodeState::Running => match before {
-            _ if is_sampled && node.reported.unreachable => LaneState::NoAnswer,
-            _ if is_sampled && node.is_primary() => LaneState::Primary,
+        NodeState::Created | NodeState::Running if is_sampled => {
             // A sample that began before a promotion may arrive after it.
-            LaneState::Primary if is_sampled && model.primary.as_ref() == Some(&node.name) => LaneState::Primary,
-            _ if is_sampled => standby_state(model, node),
-            _ if before == LaneState::Frozen || (before == LaneState::Absent && node.phase.is_none()) => before,
-            _ => LaneState::Starting,
-        },
+            let stays_primary = before == LaneState::Primary && model.primary.as_ref() == Some(&node.name);
+            if node.reported.unreachable {
+                LaneState::NoAnswer
+            } else if node.is_primary() || stays_primary {
+                LaneState::Primary
+            } else {
+                standby_state(model, node)
+            }
+        }
+        NodeState::Created | NodeState::Running => {
+            let stays = before == LaneState::Frozen || (before == LaneState::Absent && node.phase.is_none());
+            if stays { before } else { LaneState::Starting }
+        }
     }
 }
 
