@@ -109,7 +109,7 @@ impl Canvas {
     fn set_column(&mut self, x: i64, from_y: i64, to_y: i64, series: usize) {
         let Some(x) = usize::try_from(x).ok().filter(|x| *x < self.width * 2) else { return };
         let top = self.height as i64 * 4 - 1;
-        for y in from_y.min(to_y).clamp(0, top) as usize..from_y.max(to_y).clamp(0, top) as usize + 1 {
+        for y in from_y.min(to_y).clamp(0, top) as usize..=from_y.max(to_y).clamp(0, top) as usize {
             let cell = &mut self.cells[y / 4 * self.width + x / 2];
             *cell = (cell.0 | DOTS[x % 2][y % 4], series);
         }
@@ -118,7 +118,7 @@ impl Canvas {
     /// A line from one dot to another that isn't to its left.
     fn join(&mut self, (x0, y0): (i64, i64), (x1, y1): (i64, i64), series: usize, is_filled: bool) {
         let mut before = y0;
-        for x in (x0 + 1).min(x1).max(0)..x1 + 1 {
+        for x in (x0 + 1).min(x1).max(0)..=x1 {
             let y = if x == x1 { y1 } else { y0 + (y1 - y0) * (x - x0) / (x1 - x0) };
             self.set_column(x, if is_filled { 1 } else { before + (y - before).signum() }, y, series);
             before = y;

@@ -49,7 +49,7 @@ fn ack_log_is_bounded_counts_exactly_and_is_exact_at_events() {
         let time = |batch: u64| Stamp(batch * 20_000);
         // Half of the losses begin and end at an event.
         let events = if seed % 2 == 0 { vec![time(first), time(last)] } else { Vec::new() };
-        let (mut log, mut next, mut lost, mut count) = (AckLog::default(), BTreeMap::new(), WriteIds::new(), 0);
+        let (mut log, mut next, mut missing, mut count) = (AckLog::default(), BTreeMap::new(), WriteIds::new(), 0);
         for batch in 0..batches {
             let mut ranges = Vec::new();
             for client in rng.u32(0..clients)..clients {
@@ -57,7 +57,7 @@ fn ack_log_is_bounded_counts_exactly_and_is_exact_at_events() {
                 let range = IdRange { client, first: *seq, last: *seq + rng.u64(0..3) };
                 *seq = range.last + 1;
                 if (first..=last).contains(&batch) {
-                    lost.entry(client).or_default().insert(range.first, range.last);
+                    missing.entry(client).or_default().insert(range.first, range.last);
                     count += range.count();
                 }
                 ranges.push(range);
@@ -65,7 +65,7 @@ fn ack_log_is_bounded_counts_exactly_and_is_exact_at_events() {
             log.record(time(batch), ranges, || events.iter().copied().filter(|at| *at <= time(batch)).collect());
             assert!(log.batch_count() <= MAX_BATCHES, "seed {seed}");
         }
-        let [period] = log.periods_of(&lost)[..] else { panic!("seed {seed}: {:?}", log.periods_of(&lost)) };
+        let [period] = log.periods_of(&missing)[..] else { panic!("seed {seed}: {:?}", log.periods_of(&missing)) };
         assert!(period.writes == count && period.from <= time(first) && period.to >= time(last), "seed {seed}");
         let (excess, whole) = (time(first).us_since(period.from) + period.to.us_since(time(last)), time(batches).0);
         assert!(excess <= if events.is_empty() { whole / 20 } else { 0 }, "seed {seed}: {excess} of {whole} µs");
