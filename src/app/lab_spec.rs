@@ -29,7 +29,7 @@ pub(super) enum Purpose {
     /// The same with a test database.
     Test(testdb::TestRun),
     /// The lab serves one exam and ends with it.
-    Exam(exam::Exam),
+    Exam(Box<exam::Exam>),
 }
 
 impl LabSpec {

@@ -145,10 +145,11 @@ fn reset_retry_interval(lab: &Context<impl Nodes>, name: NodeName) {
 
 /// Waits until all other nodes have replayed what the primary has written so far. Fails after two minutes.
 pub async fn wait_for_standbys_to_replay(lab: &Context<impl Nodes>, primary: &NodeName) -> Result<()> {
-    let written: String = lab.control_connection(primary)?.query_value(application::WAL_POSITION).await?;
+    let written: String =
+        lab.control_connection(primary)?.with_long_timeout().query_value(application::WAL_POSITION).await?;
     let has_replayed = application::has_replayed(&written);
     for name in lab.node_names().iter().filter(|name| *name != primary) {
-        let control = lab.control_connection(name)?;
+        let control = lab.control_connection(name)?.with_long_timeout();
         if !poll_until_true(REPLAY_TIMEOUT, POLL_INTERVAL, || control.has_row(&has_replayed)).await? {
             let limit = REPLAY_TIMEOUT.as_secs();
             return Err(Failure(format!("{name} has not replayed the WAL of {primary} within {limit} s")));

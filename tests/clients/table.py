@@ -79,7 +79,7 @@ def examine(number):
     words = [REPLAB, "exam", "--runtime", "process", "--schema", HERE / "schema.sql", "--start", "90s", "--json", "--report", f"{number}.json", "--"]
     report = json.loads(subprocess.run(words + program, cwd=WORK, stdout=subprocess.PIPE).stdout)
     if report["error"]:
-        sys.exit(f"{client}, {settings}: {report['error']}")
+        return [client, settings, "**not examined**: " + " ".join(report["error"].split())]
     cells = {one["trial"]: f"{one['recovered_ms'] / 1000:.1f}" if one["grade"] == "passed" else f"**{one['grade']}**" for one in report["trials"]}
     return [client, settings] + [cells[trial] for trial in TRIALS]
 

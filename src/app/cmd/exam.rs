@@ -81,7 +81,7 @@ pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
     let options = ExamOptions { args: args.clone(), plan, check, schema, output: output.clone() };
     let mut spec = LabSpec::for_program(
         topology,
-        Purpose::Exam(Exam { options, report, print_results: print_results && headless }),
+        Purpose::Exam(Box::new(Exam { options, report, print_results: print_results && headless })),
     );
     spec.needs.links |= cuts;
     let quiet = !(args.watch && print_results);
