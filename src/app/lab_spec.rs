@@ -27,7 +27,7 @@ pub(super) enum Purpose {
     /// The lab serves this program alone and ends with it.
     Program(Vec<String>),
     /// The same with a test database.
-    Test(testdb::TestRun),
+    Test(Box<testdb::TestRun>),
     /// The lab serves one exam and ends with it.
     Exam(Box<exam::Exam>),
 }

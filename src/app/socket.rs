@@ -320,7 +320,7 @@ fn build_command_reply(lab: &Lab, waiting: &PendingCommand) -> Reply {
         rows.push(answer.columns.clone());
         rows.extend(answer.rows.iter().map(|row| row.iter().map(text).collect()));
     }
-    let is_trace = error.is_none() && matches!(waiting.command.split_group().1, Command::Trace(_));
+    let is_trace = error.is_none() && waiting.command.split_group().1.facts().traces;
     let trace = lab.shared.traces.last().filter(|_| is_trace).map(|trace| Box::new(trace.report(lab.shared.now)));
     Reply { ok: error.is_none(), journal, rows, error, trace }
 }

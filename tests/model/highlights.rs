@@ -233,7 +233,9 @@ fn lesson_shows_one_panel() {
         let mut shown = |at: usize, keys: &[Key]| {
             model.shared.script.as_mut().unwrap().at = at;
             view.sync_with_lesson(&model);
-            keys.iter().for_each(|key| drop(view.handle_input(&model, KeyInput::Key(*key))));
+            for key in keys {
+                drop(view.handle_input(&model, KeyInput::Key(*key)));
+            }
             let drawn = picture(&model, &view, size);
             assert!(drawn.contains("❄ s1") && drawn.contains("─ text "), "{drawn}");
             titles.into_iter().filter(|title| drawn.contains(title)).collect::<Vec<_>>()

@@ -85,7 +85,15 @@ fn fields(schema: &Value, before: &str, found: &mut BTreeSet<String>) {
 fn lesson_files_have_their_fields() {
     let mut today = BTreeSet::new();
     fields(&scenario::lesson_json_schema(), "", &mut today);
-    assert_kept("fields", |field| today.contains(field));
+    assert_kept("fields", |field| today.contains(without_client_id(field)));
+}
+
+/// Some objects have a key for each client. Which clients occur is data, and differs between recordings.
+fn without_client_id(field: &str) -> &str {
+    field
+        .rsplit_once('.')
+        .filter(|(_, key)| key.parse::<u32>().is_ok())
+        .map_or(field, |(parent, _)| &field[..=parent.len()])
 }
 
 /// The fields of a value, those of objects in it after their own name.
@@ -94,7 +102,7 @@ fn names(value: &Value, before: &str, found: &mut BTreeSet<String>) {
         names(one, before, found);
     }
     for (name, field) in value.as_object().into_iter().flatten() {
-        found.insert(format!("{before}.{name}"));
+        found.insert(without_client_id(&format!("{before}.{name}")).to_owned());
         names(field, &format!("{before}.{name}"), found);
     }
 }

@@ -177,7 +177,7 @@ proptest! {
         let texts: Vec<String> = results.iter().map(|rows| rows.join("; ")).collect();
         let lab = cluster(&texts.iter().map(String::as_str).collect::<Vec<_>>());
         let mut sorted = results;
-        sorted.iter_mut().for_each(|rows| rows.sort());
+        for rows in &mut sorted { rows.sort(); }
         sorted.dedup();
         prop_assert_eq!(compared(&lab).concat().contains('*'), sorted.len() > 1);
         picture(&lab.model, &view(), size);

@@ -37,7 +37,7 @@ pub async fn run(common: &GlobalOptions, TestdbArgs { schema, standbys, argv }: 
     let settings = SETTINGS.into_iter().filter(|(name, _)| !is_set(name));
     let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let topology = Topology { settings, test_database: true, ..Topology::primary_with_standbys(standbys) };
-    let mut spec = LabSpec::for_program(topology, Purpose::Test(TestRun { argv, schema }));
+    let mut spec = LabSpec::for_program(topology, Purpose::Test(Box::new(TestRun { argv, schema })));
     spec.needs.prefers_processes = true;
     Ok(open_and_run_lab(common, spec, &RunMode::silent()).await?.0)
 }

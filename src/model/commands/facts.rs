@@ -85,6 +85,10 @@ pub struct CommandFacts {
     pub needs_confirmation: bool,
     /// Whether the primary that still runs becomes the lab's primary: `fence` and `rejoin`.
     pub keeps_running_primary: bool,
+    /// Whether its result is a trace of one commit.
+    pub traces: bool,
+    /// Whether it replaces or ends the watched query.
+    pub changes_watch: bool,
     /// Whether a read-only lab allows it.
     pub read_only: bool,
     /// The nodes whose last sample decides whether it may run. The next sample may allow what that one refuses.

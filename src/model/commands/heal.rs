@@ -12,7 +12,6 @@ use crate::model::{Fault, Group, Model, ModelMut, Node, NodeName};
 fn repair_of(model: Model, fault: &Fault) -> Option<Result<Command, String>> {
     let raise = |n: &NodeName| Ok(NodeCommand::Raise(n.clone()).into());
     Some(match fault {
-        Fault::Link(_) | Fault::Isolated(_) | Fault::CutOff(_) => return None,
         Fault::Down(n) | Fault::Rival(n) if model.pending_start_of(n).is_some() => return None,
         Fault::Frozen(n) => Ok(PowerAction::Thaw.command_for(n.clone())),
         Fault::Rival(n) => {
@@ -34,7 +33,7 @@ fn repair_of(model: Model, fault: &Fault) -> Option<Result<Command, String>> {
                 target.removal_advice(n)
             ))
         }
-        Fault::AtRecoveryTarget(_) => return None,
+        Fault::AtRecoveryTarget(_) | Fault::Link(_) | Fault::Isolated(_) | Fault::CutOff(_) => return None,
         // A setting is too low: resumed or started, it would stop again.
         Fault::ReplayPaused(n) | Fault::Down(n)
             if model.restarts_as_standby(n) && model.has_setting_below_primary(n) =>

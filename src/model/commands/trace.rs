@@ -30,7 +30,7 @@ impl TraceCommand {
     /// The transaction changes no table, so it only observes the lab.
     #[expect(clippy::unused_self, reason = "every family has this method")]
     pub(super) fn facts(self) -> CommandFacts {
-        CommandFacts { read_only: true, ..CommandFacts::default() }
+        CommandFacts { traces: true, read_only: true, ..CommandFacts::default() }
     }
 }
 

@@ -36,7 +36,7 @@ spellings! {
 impl WatchCommand {
     #[expect(clippy::unused_self, reason = "every family has this method")]
     pub(super) fn facts(&self) -> CommandFacts {
-        CommandFacts { read_only: true, scope: CommandScope::Lab, ..CommandFacts::default() }
+        CommandFacts { changes_watch: true, read_only: true, scope: CommandScope::Lab, ..CommandFacts::default() }
     }
 }
 

@@ -119,7 +119,7 @@ impl View {
     /// Submits a command, asking for confirmation if it needs one; else returns why it can't run now.
     pub(in crate::ui) fn submit(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
         check_admission(model, &command)?;
-        if matches!(command.split_group().1, Command::Trace(_)) {
+        if command.split_group().1.facts().traces {
             self.scroll.remove(&Panel::Trace);
             self.focus_on(Panel::Trace);
         }

@@ -44,7 +44,8 @@ fn elect(rule: &str, command: &str, standbys: [(Kind, u64); 2]) -> (Lab, Option<
     lab.command_ok("kill p");
     lab.command(command);
     let effects = lab.complete_last(OpOutput::StandbysPolled(all.map(|(node, (_, wal))| answer(node, wal)).collect()));
-    let promoted = |action| if let &Action::Failover { ref node, .. } = action { Some(node.to_string()) } else { None };
+    let promoted =
+        |action: &Action| if let Action::Failover { node, .. } = action { Some(node.to_string()) } else { None };
     let elected = actions(&effects).into_iter().find_map(promoted);
     (lab, elected)
 }

@@ -1,6 +1,9 @@
 //! Delayed standbys, recovery targets and unlogged tables across `heal`, switchovers and failovers.
 
-use super::*;
+use super::{
+    Harness, ROWS, Rate, Runtime, WriterPlan, assert_standby_of, count, last_handover, last_rejoin, lost, name,
+    quiesce, wait_for_writes,
+};
 use replab::model::Fault;
 use replab::report::Report;
 

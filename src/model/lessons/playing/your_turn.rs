@@ -23,7 +23,7 @@ pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Opt
     let is_wanted = |wanted: &Command| {
         wanted.is_equivalent(command, names) && (script.by_effect || words(wanted) == words(command))
     };
-    let is_watch = |command: &Command| matches!(command, Command::Watch(_));
+    let is_watch = |command: &Command| command.facts().changes_watch;
     // The lesson's texts and conditions are about its own query.
     let replaces_watch =
         is_watch(command) && script.steps.iter().take(script.at).flat_map(Step::commands).any(is_watch);
