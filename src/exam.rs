@@ -229,7 +229,7 @@ impl TrialReport {
     fn append(&mut self, why: &str, advice: &str) {
         // After a list, such as the program's output, a sentence starts a new line.
         let separator = if self.why.contains('\n') { '\n' } else { ' ' };
-        self.why = format!("{}{separator}{why}", self.why).trim().to_owned();
-        self.advice = format!("{} {advice}", self.advice).trim().to_owned();
+        format!("{}{separator}{why}", self.why).trim().clone_into(&mut self.why);
+        format!("{} {advice}", self.advice).trim().clone_into(&mut self.advice);
     }
 }

@@ -159,7 +159,7 @@ impl History {
     ///
     /// The earlier transactions that started with the same statement show how it would have continued. They must all agree.
     fn find_remainder(&self, index: usize) -> Option<usize> {
-        let shapes = |transaction: &Transaction| Vec::from_iter(transaction.statements.iter().map(|one| one.shape));
+        let shapes = |transaction: &Transaction| transaction.statements.iter().map(|one| one.shape).collect::<Vec<_>>();
         let first = self.0[index].transaction.statements.first()?;
         let earlier = self.acknowledged().filter(|(other, _)| *other < index);
         let later = self.acknowledged().filter(|(other, _)| *other > index);

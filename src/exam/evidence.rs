@@ -124,7 +124,7 @@ impl Evidence {
             WireEvent::Altered => self.altered = Some(now),
             WireEvent::Listen(channel) => drop(connection.channels.entry(channel).or_insert(now)),
             WireEvent::Unlisten(which) => {
-                connection.channels.retain(|channel, _| which.as_ref().is_some_and(|which| which != channel))
+                connection.channels.retain(|channel, _| which.as_ref().is_some_and(|which| which != channel));
             }
             WireEvent::InTransaction => self.has_transactions = true,
             WireEvent::Committed(transaction) => {

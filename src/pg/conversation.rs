@@ -128,7 +128,7 @@ impl ProtocolTracker {
             self.ends_with_commit_notice = false;
             match kind {
                 b'1' | b'2' | b'T' | b'n' => {
-                    drop(self.pending.pop_front_if(|(request, _)| *request == Request::Preparation))
+                    drop(self.pending.pop_front_if(|(request, _)| *request == Request::Preparation));
                 }
                 b'C' | b'I' | b's' => {
                     let done = self.pending.pop_front_if(|(request, _)| *request == Request::Execute);

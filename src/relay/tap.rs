@@ -235,7 +235,7 @@ impl TapConnection {
                     None => {}
                     Some(Trap::CutAfterCommit) => set_packet_dropping(&to_program.as_ref().into(), true),
                     Some(Trap::HoldTransaction | Trap::HoldRequest) => {
-                        self.wait_for_network(|network| !network.holds).await
+                        self.wait_for_network(|network| !network.holds).await;
                     }
                     Some(Trap::LoseCommit(_)) => {
                         self.wait_for_network(|network| !network.holds).await;

@@ -271,7 +271,10 @@ impl Program {
         let url = std::fs::read_to_string(url_file).unwrap();
         connect(&url).await.batch_execute(SCHEMA).await.unwrap();
         let heartbeat = async {
-            while self.has_heartbeat {
+            if !self.has_heartbeat {
+                return;
+            }
+            loop {
                 let client = connect(&url).await;
                 while client.batch_execute("UPDATE beats SET at = now()").await.is_ok() {
                     sleep(PAUSE).await;
