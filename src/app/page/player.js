@@ -82,6 +82,7 @@ const player = (animation, live) => {
     if (next >= 0 && animation.stops[next] <= to) return stopAt(next);
     frame = Math.min(to, last);
     playing &&= frame < last;
+    atStop &&= frame === animation.stops[text];
     screen.show(frame);
     render();
   };
