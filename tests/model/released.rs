@@ -85,7 +85,7 @@ fn fields(schema: &Value, before: &str, found: &mut BTreeSet<String>) {
 fn lesson_files_have_their_fields() {
     let mut today = BTreeSet::new();
     fields(&scenario::lesson_json_schema(), "", &mut today);
-    assert_kept("fields", |field| today.contains(without_client_id(field)));
+    assert_kept("fields", |field| today.contains(field));
 }
 
 /// Some objects have a key for each client. Which clients occur is data, and differs between recordings.
@@ -144,7 +144,7 @@ fn json_has_its_fields() {
     ] {
         names(&value, name, &mut today);
     }
-    assert_kept("json", |field| today.contains(field));
+    assert_kept("json", |field| today.contains(without_client_id(field)));
 }
 
 /// Lessons match parts of messages. Today's lessons and cases, which are played on real servers, must still match each released part.
