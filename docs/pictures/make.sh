@@ -1,5 +1,5 @@
 #!/bin/sh
-# Makes the moving picture of the README from a recording that is shipped: a real cluster, as it was.
+# Makes the README's pictures from recordings of real clusters. After recording lesson 07 or 11 again, adjust the moments.
 # tests/e2e/screenshots.rs takes all other pictures.
 #
 #   docs/pictures/make.sh target/release/replab
@@ -7,7 +7,10 @@ set -eu
 replab=$(readlink -f "$1")
 cd "$(dirname "$0")"
 
-# The failover of lesson 07, for the README.
+# One commit under FIRST 1 and under ANY 1.
+"$replab" export ../../tests/recordings/11-*.replab --quiet --size 100x30 --svg 11.7s -o trace.svg
+
+# The timeline of the failover that loses writes.
 set --
-for moment in 10 17 25 29 41 65 75 84; do set -- "$@" --svg "${moment}s"; done
-"$replab" export 07 --quiet --size 100x30 "$@" --moving -o failover.svg
+for moment in 89 55 62 77 81 88; do set -- "$@" --svg "${moment}s"; done
+"$replab" export ../../assets/recordings/07-*.replab --quiet --size 100x30 "$@" --moving -o failover.svg
