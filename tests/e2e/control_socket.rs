@@ -190,8 +190,9 @@ fn the_presenter_follows_the_lesson_in_a_second_terminal() {
     screen.until_text("answer to text 2");
     let reply = run_do(&env, &["write 3"]);
     assert_eq!(reply.code, 0, "{}", reply.err);
-    lesson.until("what was done from outside, by its name", |s| s.contains(" do     ").then_some(()));
+    // Outside the lesson the journal is on the screen.
     lesson.keys("X");
+    lesson.until("what was done from outside, by its name", |s| s.contains(" do     ").then_some(()));
     until("no lesson is playing");
     screen.until_text("no lesson is running");
     let labs = env.labs_of(lesson.pid());

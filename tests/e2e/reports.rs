@@ -285,9 +285,16 @@ const FULL_REPORT: &str = r#"{
 /// The verdict for users matches the screen: lost writes are never green, and "sound" appears only in machine-readable output.
 #[test]
 fn verdict_states_the_outcome_of_guarantees() {
-    let lossy = crate::support::models::promoted();
+    let outdated = crate::support::models::promoted();
+    let mut lossy = outdated.clone();
+    let counts = lossy.groups[0].ledger.counts();
+    let read = lossy.groups[0].verification.as_mut().unwrap();
+    read.acked_count = counts.acked + counts.acked_with_warning;
+    let (at, acked_count) = (read.at, read.acked_count);
     let mut healthy = lossy.clone();
     healthy.groups[0].verification = Some(Verification {
+        at,
+        acked_count,
         evaluated: true,
         primary: Some(crate::support::models::name("s1")),
         ..Verification::default()
@@ -297,8 +304,12 @@ fn verdict_states_the_outcome_of_guarantees() {
     let loss_first = "7 acknowledged writes are not on s1; p could not be read and may still hold them; \
                       8 writes have an unknown outcome, 2 of them are there. \
                       No guarantee was broken: no rule guaranteed the missing writes";
+    let with_age = format!(
+        "{loss_first}, as far as known: the nodes were last read at 03:12, before 48225 more writes were acknowledged"
+    );
     for (model, class, words) in [
         (&lossy, "verdict warn", loss_first),
+        (&outdated, "verdict warn", &with_age),
         (&healthy, "verdict good", "No guarantee was broken"),
         (&unread, "verdict warn", "Unknown whether writes are lost: the nodes were not read"),
     ] {
