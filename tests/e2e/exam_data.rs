@@ -150,9 +150,10 @@ fn cancel_requests_and_usual_errors_do_not_count() {
 #[ignore = "long: the extended suite runs it"]
 fn disconnect_catches_a_driver_that_repeats_at_once() {
     let Some(env) = TestEnv::on(Backend::Process) else { return };
+    // The exam ends soon after the repetition, so the count must not wait for a new psql.
     let script = format!(
-        r#"{PSQL}; write() {{ q -c "INSERT INTO loose VALUES ($n)"; }}
-        n=0; while n=$((n + 1)); do write || {{ write; q -c "SELECT count(*) FROM loose WHERE n = $n" >count; }}; sleep 0.1; done"#
+        r#"{PSQL}; write() {{ q -c "INSERT INTO loose VALUES ($n)" "$@"; }}
+        n=0; while n=$((n + 1)); do write || write -c "SELECT count(*) FROM loose WHERE n = $n" >count; sleep 0.1; done"#
     );
     assert_duplicated(&env, "--only disconnect", &script);
 }

@@ -98,6 +98,7 @@ async fn sidecar_relays_trace_on_one_clock() {
 async fn check_seeds(seeds: Range<u64>) {
     let topology = Topology::primary_with_standbys(3);
     let Some(mut harness) = Harness::of_processes(topology, WriterPlan::default()).await else { return };
+    let mut previous_ms = [("", 0); 3];
     for seed in seeds {
         let mut rng = SeededRng::new(seed, 0);
         let mut listed = rng.sample(&["s1", "s2", "s3"], 3);
@@ -106,9 +107,11 @@ async fn check_seeds(seeds: Range<u64>) {
         let (level, is_off) = (*rng.pick(&CommitLevel::ALL).unwrap(), rng.chance(10));
         let rule = if is_off { "off".to_owned() } else { format!("{method} {count} ({})", listed.join(", ")) };
         let delays_ms = ["s1", "s2", "s3"].map(|standby| (standby, rng.between(1, 40)));
-        for (standby, ms) in delays_ms {
+        // A delay that the link already has would be refused.
+        for (standby, ms) in delays_ms.iter().filter(|delay| !previous_ms.contains(delay)) {
             harness.command(&format!("slow p {standby} {ms}ms")).await;
         }
+        previous_ms = delays_ms;
         let trace = trace_after(&mut harness, &[&format!("sync {rule}"), &format!("commit {level}")]).await;
         let case = format!("seed {seed}: {rule}, {level}, {delays_ms:?}\n{trace:#?}");
         for (standby, ms) in delays_ms {
