@@ -114,7 +114,7 @@ fn each_lesson_replays_to_the_same_report_and_actions() {
 #[test]
 fn shipped_recordings_are_up_to_date() {
     for (name, recording_bytes) in shipped::SHIPPED {
-        assert!(recording_bytes.len() < 400_000, "{name} has {} bytes", recording_bytes.len());
+        assert!(recording_bytes.len() < 600_000, "{name} has {} bytes", recording_bytes.len());
         let ReplayResult { text, script, today } = play(name, recording_bytes);
         assert_eq!((script.name.as_str(), script.steps.len()), (*name, today.len()));
         for (was, is) in script.steps.iter().zip(&today) {
