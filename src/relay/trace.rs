@@ -156,7 +156,10 @@ impl ConnectionTrace {
             reader.head.clear();
             match (direction, header.kind) {
                 (Direction::Up, b'Q') if self.request.is_client => seen.record(TraceMessage::Commit, times),
-                (Direction::Down, b'Z') if self.request.is_client => seen.record(TraceMessage::Answer, times),
+                // Bytes are read after they were forwarded, so the answer to the statement before the COMMIT may still come by.
+                (Direction::Down, b'Z') if self.request.is_client && !seen.passages.is_empty() => {
+                    seen.record(TraceMessage::Answer, times);
+                }
                 _ => {}
             }
         }
