@@ -402,10 +402,6 @@ impl View {
         if std::mem::replace(&mut self.text, text) != text {
             self.scroll.remove(&Panel::Lesson);
             self.scroll.remove(&Panel::Trace);
-            // A focused trace takes the arrow keys, which the next step may need to select a node.
-            if self.focus == Panel::Trace {
-                self.focus_on(Panel::Cluster);
-            }
             self.focus_what_lesson_mentions(lab);
         }
     }
@@ -429,6 +425,10 @@ impl View {
             (self.group, self.node) = (group, None);
         }
         if marked.is_empty() {
+            // A focused trace takes the arrow keys, which the next step may need to select a node.
+            if self.focus == Panel::Trace {
+                self.focus_on(Panel::Cluster);
+            }
             return;
         }
         self.recent.clear();
