@@ -36,7 +36,9 @@ fn follow_instruction(terminal: &mut Terminal, how: &str) {
     // A marked node is a mark, its symbol and its name. Links have the same corners, and their animation covers them at times.
     let marked = |s: &str, marks: &[char]| {
         let labels = s.split(marks).skip(1).map(str::split_whitespace);
-        let names = labels.filter_map(|mut words| (words.next()?.chars().count() == 1).then(|| words.next())?);
+        // The chosen answer has the same mark, before its number.
+        let is_symbol = |word: &str| word.chars().count() == 1 && !word.is_ascii();
+        let names = labels.filter_map(|mut words| is_symbol(words.next()?).then(|| words.next())?);
         names.map(str::to_owned).collect::<Vec<_>>()
     };
     let marks = |s: &str| marked(s, &['▸', '╔', '┏']);
