@@ -1,4 +1,4 @@
-//! Installs, reads and removes the audit table of an exam, whose SQL is in [`sql::audit`](super::sql::audit).
+//! Installs, reads and removes the audit table of an exam, whose SQL is in [`sql::audit`].
 
 use std::time::Duration;
 
