@@ -69,6 +69,7 @@ fn pictures_of_the_main_screens() {
     lesson.until_text("Your turn");
     lesson.keys(" ");
     lesson.until_text("s1 is synchronous now");
+    lesson.until_text("Space  continues");
     lesson.keys(" ");
     lesson.until_text("if need be");
     save(&lesson, "screen-question");
