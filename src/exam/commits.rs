@@ -18,7 +18,7 @@ const USE_CHECK: &str = "Write a value that identifies each operation, or state 
 /// What the program learned about a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// It was told that the transaction committed.
+    /// The server acknowledged the commit.
     Acknowledged,
     /// The exam dropped that answer.
     Withheld,
