@@ -34,6 +34,11 @@ pub use power::Power;
 pub use provision::{DataOrigin, JobOutput, NodeFile, NodeJob, NodePath, Provision, TemplateSpec};
 pub use shell::{SHELL_PASSFILE, Shell, ShellInput, ShellOutput, ShellSpec};
 
+/// The WAL archive, a directory in the store: see [`Nodes::store_path`].
+pub const ARCHIVE_DIR: &str = "wal";
+/// The directory in the store that has a directory for each base backup.
+pub const BACKUPS_DIR: &str = "backups";
+
 /// An error of a runtime: the operation and its node, the cause, and the next step for the user.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{what}: {why}")]
@@ -125,7 +130,7 @@ impl Owner {
 /// Something that a lab, running or not, has on this machine or engine.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Leftover {
-    /// "container", "network", "template image", "image build", "ssh socket", "folder", "process tree", "template" or "programs".
+    /// "container", "network", "volume", "template image", "image build", "ssh socket", "folder", "process tree", "template" or "programs".
     pub kind: String,
     /// The exact id or path, which `remove` inspects again before it acts.
     pub id: String,

@@ -39,7 +39,7 @@ pub async fn sweep() {
     let mine = |other: &Owner| (other.pid, other.pid_start) == (me.pid, me.pid_start);
     let Ok(left) = docker::list_leftovers(&engine, mine).await else { return };
     let (networks, containers): (Vec<_>, Vec<_>) =
-        left.into_iter().filter(|one| one.alive).partition(|one| one.kind == "network");
+        left.into_iter().filter(|one| one.alive).partition(|one| one.kind != "container");
     for group in [containers, networks] {
         for (one, gone) in group.iter().zip(join_all(group.iter().map(|one| docker::remove(&engine, one))).await) {
             if let Err(why) = gone {

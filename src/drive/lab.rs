@@ -170,6 +170,7 @@ pub async fn reset_cluster(op: &Operation<impl Runtime>, topology: &Topology) ->
     lab.clients.configs.lock().await.clear();
     let gone = join_all(names.iter().map(|name| lab.runtime.destroy(name))).await;
     gone.into_iter().collect::<Result<(), _>>()?;
+    lab.runtime.empty_store().await?;
     for name in &names {
         op.steps.record_container_command(name, "rm -f -v", "stopped and its directory removed");
     }

@@ -52,6 +52,7 @@ impl Nodes for AnyRuntime {
         fn sidecar_reason() -> Option<String>;
         fn firewall_allow_command() -> Option<&'static str>;
         fn server_side_path(node: &NodeName, node_path: &NodePath) -> String;
+        fn store_path() -> String;
         fn take_event_receiver() -> Option<mpsc::Receiver<RuntimeEvent>>;
     }
     forward! {
@@ -95,6 +96,7 @@ impl Provision for AnyRuntime {
         async fn has_server_exited_with_error(node: &NodeName) -> Result<bool>;
         async fn open_shell(node: &NodeName, spec: &ShellSpec) -> Result<Shell>;
         async fn destroy(node: &NodeName) -> Result<()>;
+        async fn empty_store() -> Result<()>;
         async fn destroy_all() -> Result<()>;
     }
 }

@@ -53,6 +53,7 @@ mod relay_mode;
 mod scripted;
 mod shell;
 mod ssh;
+mod store;
 mod table;
 mod template;
 mod text;

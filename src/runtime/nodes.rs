@@ -69,6 +69,9 @@ pub trait Nodes: Debug + Send + Sync + 'static {
     }
     /// The real path of a node's file as the server sees it (for `passfile=` in primary_conninfo).
     fn server_side_path(&self, node: &NodeName, node_path: &NodePath) -> String;
+    /// The directory that all nodes share, as they see it. It belongs to the servers' user, and has [`super::ARCHIVE_DIR`] and
+    /// [`super::BACKUPS_DIR`] once a server has run. The path may contain any character.
+    fn store_path(&self) -> String;
     /// Bytes free where the nodes' data is; None if that can't be found out.
     fn free_bytes(&self) -> impl Future<Output = Option<u64>> + Send;
     /// The stream of events; None from the second call on.

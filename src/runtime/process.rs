@@ -1,5 +1,5 @@
 //! The process runtime: PostgreSQL servers of this machine as child processes.
-//! A lab is one directory: `lab.json` (the owner), `nodes/<name>/{data,private,log}`, and `trash` with destroyed nodes.
+//! A lab is one directory: `lab.json` (the owner), `nodes/<name>/{data,private,log}`, `store`, and `trash` with destroyed nodes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
@@ -97,6 +97,7 @@ impl ProcessRuntime {
         for below in ["nodes", "trash"] {
             directories::create_dir(&lab.join(below), mode).failed("create the lab's directories")?;
         }
+        directories::create_empty_store(&lab, &account).failed("create the lab's store")?;
         let (events, receiver) = EventSender::new();
         Ok(Self {
             machine: Arc::new(Machine { owner, programs, account, dirs, ports: Mutex::default() }),

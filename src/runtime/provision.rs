@@ -71,7 +71,7 @@ pub enum DataOrigin {
 pub struct NodeJob {
     /// E.g. `pg_basebackup`.
     pub program: String,
-    /// Its arguments; `{data}` and `{private}` stand for the node's directories.
+    /// Its arguments; `{data}` and `{private}` stand for the node's directories, `{store}` for [`Nodes::store_path`].
     pub args: Vec<String>,
     /// Environment, e.g. PGPASSFILE; placeholders as in `args`. Never a password.
     pub env: Vec<(String, String)>,
@@ -127,7 +127,9 @@ pub trait Provision: Nodes {
     fn open_shell(&self, node: &NodeName, spec: &ShellSpec) -> impl Future<Output = Result<Shell>> + Send;
     /// Removes the node, running or not, with all its data.
     fn destroy(&self, node: &NodeName) -> impl Future<Output = Result<()>> + Send;
-    /// Removes everything of this lab: nodes, network, directories. Templates and images stay.
+    /// Removes the archive and all backups. Every node must have been destroyed.
+    fn empty_store(&self) -> impl Future<Output = Result<()>> + Send;
+    /// Removes everything of this lab: nodes, network, store, directories. Templates and images stay.
     fn destroy_all(&self) -> impl Future<Output = Result<()>> + Send;
     /// Lets the nodes outlive this program: dropping the runtime no longer kills them.
     fn keep_nodes_running_on_drop(&self) {}

@@ -71,6 +71,7 @@ pub(super) struct ShellPlace<'a> {
     pub node: &'a NodeName,
     pub data: &'a str,
     pub private: &'a str,
+    pub store: &'a str,
     pub port: u16,
     /// The value of `listen_addresses`.
     pub listen: &'a str,
@@ -89,9 +90,11 @@ impl ShellPlace<'_> {
 
     /// The variables that the script reads each time, because the port may change.
     pub fn variables_file(&self) -> NodeFile {
-        let Self { node, data, port, listen, sockets, host, .. } = *self;
-        let [data, listen, sockets, host] = [data, listen, sockets, host].map(shell_quote);
-        let text = format!("node={node}\ndata={data}\nport={port}\nlisten={listen}\nsockets={sockets}\nhost={host}\n");
+        let Self { node, data, store, port, listen, sockets, host, .. } = *self;
+        let [data, store, listen, sockets, host] = [data, store, listen, sockets, host].map(shell_quote);
+        let text = format!(
+            "node={node}\ndata={data}\nstore={store}\nport={port}\nlisten={listen}\nsockets={sockets}\nhost={host}\n"
+        );
         private_file(".shell.env", text)
     }
 }

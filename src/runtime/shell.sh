@@ -83,6 +83,7 @@ if [ ! -x "$private/.bin/edit" ]; then
   done
 fi
 export HOME="$private" PATH="$private/.bin:$programs:$PATH" PGDATA="$data" PGHOST="$host" PGPORT="$port" PGPASSFILE="$private/.pgpass"
+export ARCHIVE="$store/wal" BACKUPS="$store/backups"
 # A separately initialised server (`add NAME fresh`) doesn't have the lab's database.
 [ ! -e "$private/superuser" ] || export PGDATABASE=postgres
 cd "$private" || exit 125

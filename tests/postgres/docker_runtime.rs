@@ -129,16 +129,17 @@ impl Lab {
         id
     }
 
-    /// How many containers and networks of this lab are on the engine.
+    /// How many containers, networks and volumes of this lab are on the engine.
     async fn left(&self) -> usize {
         let all = docker::list_leftovers(&self.engine, owner::is_alive).await.expect("a list");
         all.iter().filter(|one| one.owner.as_ref().is_some_and(|owner| owner.lab == self.owner.lab)).count()
     }
 
-    /// No node may have a volume: none can be left then.
+    /// No node may have a volume but the lab's store: one without the lab's label would be left.
     async fn has_volumes(&self, node: &NodeName) -> bool {
         let found = self.bare.inspect_container(&self.container(node), None).await.expect("inspected");
-        !found.mounts.unwrap_or_default().is_empty()
+        let store = format!("replab-{}-store", self.owner.lab);
+        found.mounts.unwrap_or_default().iter().any(|mount| mount.name.as_ref() != Some(&store))
     }
 }
 
@@ -396,7 +397,7 @@ async fn decoys_survive(lab: &mut Lab, image: &docker::Image) {
     let two = lab.decoy(&format!("{near}2"), &inherits).await;
     let all = docker::list_leftovers(&lab.engine, owner::is_alive).await.expect("a list");
     let ours: Vec<_> = all.iter().filter(|one| one.owner.as_ref() == Some(&lab.owner)).collect();
-    assert_eq!(ours.len(), 5, "four containers and a network: {ours:?}");
+    assert_eq!(ours.len(), 6, "four containers, a network and a volume: {ours:?}");
     assert!(ours.iter().all(|one| one.alive));
     let template = docker::list_cached_images(&lab.engine).await.expect("a list");
     assert!(template.iter().any(|one| one.id == inherits));

@@ -19,6 +19,8 @@ pub(super) const DATA: &str = "/replab/data";
 /// A new data directory, until it replaces the node's.
 pub(super) const NEW_DATA: &str = "/replab/data.new";
 pub(super) const PRIVATE: &str = "/replab/private";
+/// Where the lab's store is mounted.
+pub(super) const STORE: &str = "/replab/store";
 /// Exists once a node's first files are written: see `node.sh`.
 const FILES_WRITTEN_MARK: &str = "/replab/laid";
 /// Not empty if the container is to be kept when it starts: see `node.sh`.
@@ -89,7 +91,7 @@ impl TarArchive {
 
     /// The directories of a node without data, and the script of its first process.
     pub(super) fn add_dirs_and_entrypoint(self) -> Result<Self> {
-        let dirs = self.add_dir("/replab")?.add_dir(DATA)?.add_dir(PRIVATE)?;
+        let dirs = self.add_dir("/replab")?.add_dir(DATA)?.add_dir(PRIVATE)?.add_dir(STORE)?;
         dirs.add_entry("/replab/node.sh", 0o500, tar::EntryType::Regular, include_str!("node.sh"))
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::DockerRuntime;
-use super::archive::{self, DATA, NEW_DATA, PRIVATE};
+use super::archive::{self, DATA, NEW_DATA, PRIVATE, STORE};
 use super::attendant::Attendant;
 use super::container::Container;
 use super::failure::{error_with_hint, runtime_error};
@@ -152,7 +152,7 @@ fn script_for_kept_container(job: &NodeJob) -> Result<String> {
 fn job_command_line(job: &NodeJob) -> String {
     let mut words = vec!["env".to_owned()];
     let data = if job.replaces_data { NEW_DATA } else { DATA };
-    let filled_in = |text: &str| text.replace("{data}", data).replace("{private}", PRIVATE);
+    let filled_in = |text: &str| text.replace("{data}", data).replace("{private}", PRIVATE).replace("{store}", STORE);
     words.extend(job.env.iter().map(|(name, value)| shell_quote(&format!("{name}={}", filled_in(value)))));
     words.push(shell_quote(&job.program));
     words.extend(job.args.iter().map(|arg| shell_quote(&filled_in(arg))));

@@ -8,24 +8,37 @@ use super::connection::Engine;
 use super::container::Container;
 use super::failure::{ErrorContext as _, none_if_not_found, runtime_error};
 use super::labels::{self, Labels};
-use super::{listing, network};
+use super::{listing, network, store};
 use crate::runtime::{Leftover, Owner, Result};
 
 const CONTAINER: &str = "container";
 const NETWORK: &str = "network";
+const VOLUME: &str = "volume";
 const TEMPLATE_IMAGE: &str = "template image";
 
-/// The containers and networks of all labs, containers first, because a network in use can't be removed. `alive` reports whether an owner still runs.
+/// The containers, networks and volumes of all labs, containers first, because what they use can't be removed. `alive` reports whether an owner still runs.
 pub async fn list_leftovers(engine: &Engine, is_owner_alive: impl Fn(&Owner) -> bool) -> Result<Vec<Leftover>> {
     let docker = &engine.docker;
-    let (nodes, makers, networks) = tokio::try_join!(
+    let (nodes, makers, networks, volumes) = tokio::try_join!(
         list_labelled_containers(docker, labels::LAB),
         list_labelled_containers(docker, labels::MAKER),
-        list_labelled_networks(docker, labels::LAB)
+        list_labelled_networks(docker, labels::LAB),
+        store::list(docker, labels::LAB)
     )?;
+    let volumes = volumes.into_iter().map(|volume| DockerResource {
+        kind: VOLUME,
+        id: volume.name.clone(),
+        name: volume.name,
+        labels: volume.labels,
+    });
     // Nodes have a blank `MAKER` label and are in the first list already.
     let makers = makers.into_iter().filter(|found| labels::non_empty_value(&found.labels, labels::MAKER).is_some());
-    let ours = nodes.into_iter().chain(makers).chain(networks).filter(|found| labels::has_replab_label(&found.labels));
+    let ours = nodes
+        .into_iter()
+        .chain(makers)
+        .chain(networks)
+        .chain(volumes)
+        .filter(|found| labels::has_replab_label(&found.labels));
     let leftover = |DockerResource { kind, id, name, labels }| {
         let owner = labels::owner_of(&labels);
         Leftover { kind: kind.to_owned(), id, name, alive: owner.as_ref().is_some_and(&is_owner_alive), owner }
@@ -50,6 +63,7 @@ pub async fn remove(engine: &Engine, leftover: &Leftover) -> Result<()> {
     match leftover.kind.as_str() {
         CONTAINER => remove_container(docker, &leftover.id, labels::has_replab_label).await,
         NETWORK => network::remove(docker, &leftover.id, labels::has_replab_label).await,
+        VOLUME => store::remove(docker, &leftover.id, labels::has_replab_label).await,
         TEMPLATE_IMAGE => remove_template(docker, &leftover.id).await,
         kind => Err(runtime_error(format!("remove {}", leftover.name), format!("a {kind} is not a Docker resource"))),
     }
@@ -63,10 +77,14 @@ pub(super) async fn remove_lab(docker: &Docker, lab_id: &str) -> Result<()> {
     for found in list_labelled_networks(docker, &label).await? {
         network::remove(docker, &found.id, ours).await?;
     }
-    removed.into_iter().collect()
+    removed.into_iter().collect::<Result<()>>()?;
+    for found in store::list(docker, &label).await? {
+        store::remove(docker, &found.name, ours).await?;
+    }
+    Ok(())
 }
 
-/// A container or a network.
+/// A container, a network or a volume.
 struct DockerResource {
     kind: &'static str,
     id: String,

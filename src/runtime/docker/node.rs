@@ -16,7 +16,7 @@ use super::container::{Container, spawn_create_container};
 use super::failure::{self, ErrorContext as _};
 use super::table::ContainerNode;
 use super::tunnel::TunnelListener;
-use super::{DockerRuntime, Prepared, confine, labels, network};
+use super::{DockerRuntime, Prepared, confine, labels, network, store};
 use crate::model::NodeName;
 use crate::runtime::ports::is_free;
 use crate::runtime::{DataOrigin, NodeFile, Result};
@@ -78,7 +78,7 @@ impl DockerRuntime {
 
     fn node_container_body(&self, node: &NodeName, image: &str, host_port: Option<u16>) -> ContainerCreateBody {
         let port = host_port.map(|port| port.to_string());
-        ContainerCreateBody {
+        let mut body = ContainerCreateBody {
             hostname: Some(node.to_string()),
             env: Some(vec![format!("PGDATA={DATA}")]),
             labels: Some(labels::node_labels(&self.owner, node)),
@@ -95,7 +95,9 @@ impl DockerRuntime {
                 network::lab_network_name(&self.owner),
                 port,
             )
-        }
+        };
+        body.host_config.get_or_insert_default().mounts = Some(vec![store::mount(&self.owner)]);
+        body
     }
 
     /// Starts a copy of the template for the first time, on another port if its own was taken meanwhile.

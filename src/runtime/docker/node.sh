@@ -47,6 +47,7 @@ end_node() {
   exit "$code"
 }
 run_node() {
+  [ -d /replab/store/backups ] || mkdir -p /replab/store/wal /replab/store/backups
   [ ! -e /replab/data/postmaster.pid ] || rm -f /replab/data/postmaster.pid
   forward_signals
   postgres "$@" </dev/null &

@@ -104,6 +104,10 @@ impl Nodes for DockerRuntime {
         archive::path_in_container(node_path)
     }
 
+    fn store_path(&self) -> String {
+        archive::STORE.to_owned()
+    }
+
     async fn free_bytes(&self) -> Option<u64> {
         match self.root.get_or_init(|| self.engine.local_storage_dir()).await {
             Some(dir) => runtime::free_bytes(dir).ok(),

@@ -23,6 +23,7 @@ const TASKS_TIMEOUT: Duration = Duration::from_secs(20);
 impl Provision for DockerRuntime {
     async fn prepare_templates(&self, templates: &[TemplateSpec], progress: &ProgressSender) -> Result<()> {
         let network = self.network();
+        self.create_store().await?;
         let mut all = Vec::new();
         for template in templates {
             all.push(Box::pin(template::ensure_template_image(self, template, progress)).await?);
@@ -129,6 +130,10 @@ impl Provision for DockerRuntime {
         let Some(node) = self.nodes.remove(name) else { return Ok(()) };
         let container = Container::new(&self.engine.docker, &node.id, &format!("destroy {name}"));
         container.remove().await.inspect_err(|_| self.nodes.insert(name, node, None))
+    }
+
+    async fn empty_store(&self) -> Result<()> {
+        self.recreate_store().await
     }
 
     async fn destroy_all(&self) -> Result<()> {

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::DockerRuntime;
-use super::archive::{DATA, PRIVATE};
+use super::archive::{DATA, PRIVATE, STORE};
 use super::attendant::Attendant;
 use super::confine::PORT;
 use super::container::Container;
@@ -73,9 +73,17 @@ impl DockerRuntime {
             return Err(error_with_hint(&container.what, "its container is frozen", format!("thaw {name}")));
         }
         if self.nodes.with_entry(name, |entry| entry.has_shell_files) == Some(false) {
-            let (data, private) = (DATA, PRIVATE);
-            let place =
-                ShellPlace { node: name, data, private, port: PORT, listen: "*", sockets: private, host: private };
+            let (data, private, store) = (DATA, PRIVATE, STORE);
+            let place = ShellPlace {
+                node: name,
+                data,
+                private,
+                store,
+                port: PORT,
+                listen: "*",
+                sockets: private,
+                host: private,
+            };
             let own = [place.script_file(PROGRAMS), place.variables_file()];
             self.write_files(name, &[&own[..], &spec.first_files].concat()).await?;
             self.nodes.with_entry(name, |entry| entry.has_shell_files = true);

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::os_user::OsUser;
 use super::{ProcessErrorContext, runtime_error};
 use crate::model::NodeName;
-use crate::runtime::{Dirs, Leftover, NodePath, Owner, Result, is_own_dir, owner};
+use crate::runtime::{ARCHIVE_DIR, BACKUPS_DIR, Dirs, Leftover, NodePath, Owner, Result, is_own_dir, owner};
 
 /// The file that marks a directory as replab's. Nothing without it is ever removed.
 pub const LAB_FILE: &str = "lab.json";
@@ -71,13 +71,15 @@ pub struct NodeDirs {
     pub data: PathBuf,
     /// The socket, the passfile and the like.
     pub private: PathBuf,
+    /// Shared with the lab's other nodes.
+    pub store: PathBuf,
 }
 
 impl NodeDirs {
     /// The directories of a node in this lab's directory.
     pub fn in_lab_dir(lab: &Path, node: &NodeName) -> Self {
         let root = lab.join("nodes").join(node.as_str());
-        Self { data: root.join("data"), private: root.join("private"), root }
+        Self { data: root.join("data"), private: root.join("private"), store: store_dir(lab), root }
     }
 
     /// The real path of a node's file; None if the name would escape the directory.
@@ -86,9 +88,11 @@ impl NodeDirs {
         resolve.stays_inside_its_dir().then(|| dir.join(resolve.name()))
     }
 
-    /// Replaces `{data}` and `{private}` by the paths.
+    /// Replaces `{data}`, `{private}` and `{store}` by the paths.
     pub fn expand_dir_placeholders(&self, text: &str) -> String {
-        text.replace("{data}", &self.data.to_string_lossy()).replace("{private}", &self.private.to_string_lossy())
+        text.replace("{data}", &self.data.to_string_lossy())
+            .replace("{private}", &self.private.to_string_lossy())
+            .replace("{store}", &self.store.to_string_lossy())
     }
 }
 
@@ -136,6 +140,18 @@ pub fn templates_dir(dirs: &Dirs) -> PathBuf {
 
 pub fn labs_dir(dirs: &Dirs) -> PathBuf {
     dirs.state.join("labs")
+}
+
+pub fn store_dir(lab: &Path) -> PathBuf {
+    lab.join("store")
+}
+
+/// Creates a lab's store, in place of the one that it has.
+pub fn create_empty_store(lab: &Path, account: &OsUser) -> io::Result<()> {
+    let store = store_dir(lab);
+    remove_tree(&store)?;
+    let inside = [ARCHIVE_DIR, BACKUPS_DIR].map(|name| store.join(name));
+    [store].iter().chain(&inside).try_for_each(|dir| create_private_dir(dir, account))
 }
 
 fn fallback_dir() -> PathBuf {

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use tokio::sync::mpsc;
 
-use super::directories::NodeDirs;
+use super::directories::{NodeDirs, store_dir};
 use super::{ProcessRuntime, runtime_error};
 use crate::model::NodeName;
 use crate::relay::{DialTarget, ListenAddress, RelaySite};
@@ -46,6 +46,10 @@ impl Nodes for ProcessRuntime {
     fn server_side_path(&self, node: &NodeName, node_path: &NodePath) -> String {
         let dirs = NodeDirs::in_lab_dir(&self.lab, node);
         dirs.resolve(node_path).unwrap_or(dirs.root).to_string_lossy().into_owned()
+    }
+
+    fn store_path(&self) -> String {
+        store_dir(&self.lab).to_string_lossy().into_owned()
     }
 
     async fn free_bytes(&self) -> Option<u64> {

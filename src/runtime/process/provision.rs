@@ -79,6 +79,11 @@ impl Provision for ProcessRuntime {
         Ok(())
     }
 
+    async fn empty_store(&self) -> Result<()> {
+        let (what, lab, account) = ("empty the lab's store", self.lab.clone(), self.machine.account);
+        run_blocking(what, move || directories::create_empty_store(&lab, &account)).await?.failed(what)
+    }
+
     async fn destroy_all(&self) -> Result<()> {
         let nodes: Vec<Arc<ProcessNode>> = lock_ignoring_poison(&self.nodes).values().cloned().collect();
         let killed: Result<Vec<_>> =

@@ -61,7 +61,17 @@ impl ProcessNode {
         // In PGHOST a comma would end the path.
         let host = if sockets.is_empty() || private.contains(',') { listen.as_str() } else { &*private };
         let (node, port) = (&self.name, self.address().port());
-        let place = ShellPlace { node, data: &data, private: &private, port, listen: &listen, sockets: &sockets, host };
+        let store = self.dirs.store.to_string_lossy();
+        let place = ShellPlace {
+            node,
+            data: &data,
+            private: &private,
+            store: &store,
+            port,
+            listen: &listen,
+            sockets: &sockets,
+            host,
+        };
         [place.script_file(&shell_quote(&self.machine.programs.dir().to_string_lossy())), place.variables_file()]
     }
 
