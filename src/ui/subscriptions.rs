@@ -42,6 +42,7 @@ impl SubscriptionArrow {
         let (line, ends, style) = match subscription.state {
             _ if cut => ("━", ["╳"; 2], theme.bad),
             State::Streaming => ("━", ["▶", "◀"], theme.good),
+            State::Copying => ("━", ["▷", "◁"], theme.good),
             State::Failing => ("━", ["✖"; 2], theme.bad),
             State::Connected | State::Unseen => ("╍", ["▷", "◁"], theme.dim),
             State::Silent | State::Idle | State::Disabled | State::Missing => ("╍", ["▷", "◁"], theme.warn),
@@ -57,7 +58,8 @@ impl SubscriptionArrow {
 }
 
 pub(super) fn table_height(model: Model) -> u16 {
-    if model.shared.subscription_status.is_empty() { 0 } else { 1 + model.shared.subscription_status.len() as u16 }
+    let rows = model.shared.drawn_subscriptions().count() as u16;
+    rows + u16::from(rows > 0)
 }
 
 /// A row for each subscription: `?` is an unknown or stale value; `–` one that PostgreSQL doesn't count.
@@ -78,7 +80,7 @@ pub(super) fn draw_table(buf: &mut Buffer, area: Rect, model: Model, theme: &The
         &widgets::table_row_cells(&widths, 2, heads.map(|head| Span::styled(head, theme.dim))),
     );
     // Those of the group shown come first.
-    let mut all: Vec<&SubscriptionStatus> = model.shared.subscription_status.iter().collect();
+    let mut all: Vec<&SubscriptionStatus> = model.shared.drawn_subscriptions().collect();
     all.sort_by_key(|subscription| {
         ![Some(&subscription.from), Some(&subscription.to)].contains(&model.group_name.as_ref())
     });

@@ -72,6 +72,9 @@ pub struct Shared {
     pub subscriptions: Vec<Subscription>,
     /// The status of each subscription.
     pub subscription_status: Vec<SubscriptionStatus>,
+    /// The status of the subscriptions between groups that were created by hand. The lab only shows them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unplanned_status: Vec<SubscriptionStatus>,
     /// Two groups, and the last comparison of their copies.
     pub copies: Option<([GroupName; 2], DiffResult)>,
     /// When that was.

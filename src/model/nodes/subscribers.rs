@@ -3,10 +3,14 @@
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::nodes::sample::{Role, Sample};
 use crate::model::nodes::setup::SampledSubscription;
-use crate::model::{Lab, Model, ModelMut, Node, NodeName};
+use crate::model::primaries::subscription_status::{WorkerError, logged_worker_errors};
+use crate::model::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
+use crate::model::{Lab, Model, ModelMut, Node, NodeName, Stamp};
 
 /// A subscription counts as failing for this long after an error: by default PostgreSQL tries again after five seconds.
 const FAILING_MS: u64 = 7_000;
+/// A worker that still receives this long after the last error has got past it.
+const RECOVERED_MS: u64 = 3_000;
 
 impl SampledSubscription {
     /// The publisher's name, or its address if that is unknown to the lab.
@@ -43,21 +47,82 @@ impl<'a> Model<'a> {
     /// One of them that doesn't stream, else any, with its state in a word.
     pub fn worst_subscription(self, node: &Node) -> Option<(&SampledSubscription, &'static str)> {
         let all = node.setup()?.subscriptions.iter().filter(|row| !self.is_planned(row));
-        all.map(|row| (row, self.subscription_state(node, row))).min_by_key(|(_, state)| *state == "streaming")
+        all.map(|row| (row, self.subscription_word(node, row))).min_by_key(|(_, state)| *state == "streaming")
     }
 
-    fn subscription_state(self, node: &Node, row: &SampledSubscription) -> &'static str {
-        let failed_at = node.reported.subscription_errors.get(&row.name);
-        match row {
-            _ if !node.is_responding() => "unknown",
-            SampledSubscription { enabled: false, .. } => "disabled",
-            _ if row.publisher.node.as_ref().is_some_and(|from| self.is_link_cut(from, &node.name)) => "cut",
-            _ if failed_at.is_some_and(|at| self.shared.now.ms_since(*at) < FAILING_MS) => "failing",
-            SampledSubscription { copies: true, .. } => "copying",
-            SampledSubscription { receives: true, .. } => "streaming",
-            SampledSubscription { .. } => "disconnected",
+    fn subscription_word(self, node: &Node, row: &SampledSubscription) -> &'static str {
+        let is_cut = row.publisher.node.as_ref().is_some_and(|from| self.is_link_cut(from, &node.name));
+        match self.subscription_state(node, row) {
+            state @ (State::Unseen | State::Disabled) => state.word(),
+            _ if is_cut => "cut",
+            State::Failing => "failing",
+            State::Idle | State::Silent | State::Missing => "disconnected",
+            state @ (State::Copying | State::Streaming | State::Connected) => state.word(),
         }
     }
+
+    fn subscription_state(self, node: &Node, row: &SampledSubscription) -> State {
+        let failed_at = node.reported.subscription_errors.get(&row.name);
+        let failing_ms = if row.receives { RECOVERED_MS } else { FAILING_MS };
+        match row {
+            _ if !node.is_responding() => State::Unseen,
+            SampledSubscription { enabled: false, .. } => State::Disabled,
+            _ if failed_at.is_some_and(|at| self.shared.now.ms_since(*at) < failing_ms) => State::Failing,
+            SampledSubscription { copies: true, .. } => State::Copying,
+            SampledSubscription { receives: true, .. } => State::Streaming,
+            SampledSubscription { .. } => State::Idle,
+        }
+    }
+}
+
+/// The unplanned subscriptions from one group to another, as the screen draws them. A pair of groups has one arrow in each direction: that
+/// of its planned subscription, else of its worst unplanned one.
+pub fn unplanned_status(lab: &Lab) -> Vec<SubscriptionStatus> {
+    let mut all = Vec::new();
+    for group in lab.iter().filter(|group| group.group_name.is_some()) {
+        let Some(node) = group.primary_node() else { continue };
+        all.extend(group.unplanned_subscriptions(node).filter_map(|row| status_of(lab, group, node, row)));
+    }
+    all.retain(|one| !lab.shared.subscriptions.iter().any(|plan| plan.from == one.from && plan.to == one.to));
+    all.sort_by_key(|one| (one.from.clone(), one.to.clone(), one.state.is_healthy()));
+    all.dedup_by_key(|one| (one.from.clone(), one.to.clone()));
+    all
+}
+
+/// None unless the publisher is a node of another group. The heartbeat may not be published, so the lag is unknown.
+fn status_of(lab: &Lab, target: Model, node: &Node, row: &SampledSubscription) -> Option<SubscriptionStatus> {
+    let publisher = row.publisher.node.as_ref()?;
+    let source = lab.group_at(lab.group_index_of_node(publisher).filter(|number| *number != target.number)?);
+    let publisher_is_down = source.node(publisher).is_some_and(Node::is_down);
+    let failed_at = node.reported.subscription_errors.get(&row.name).copied();
+    let state = target.subscription_state(node, row);
+    let errors = failed_at.filter(|_| state == State::Failing).map(|at| logged_worker_errors(node, at));
+    let error = errors.as_ref().and_then(|errors| errors.first());
+    // PostgreSQL counts an unreachable publisher as an error, too.
+    let is_unreachable =
+        state == State::Failing && (publisher_is_down || error.is_some_and(WorkerError::is_connection_error));
+    // The log doesn't name the subscription, so its error is certain only where the server has no other.
+    let is_alone = node.setup().is_some_and(|setup| setup.subscriptions.len() == 1);
+    Some(SubscriptionStatus {
+        from: source.group_name.clone()?,
+        to: target.group_name.clone()?,
+        publisher: publisher.clone(),
+        subscriber: node.name.clone(),
+        state: if is_unreachable { State::Idle } else { state },
+        publisher_is_down,
+        since: Stamp::default(),
+        age_us: None,
+        errors: row.errors,
+        failed_at,
+        conflicts: None,
+        no_row: None,
+        origin_differs: None,
+        missing: None,
+        last_error: error.filter(|_| is_alone && !is_unreachable).map(|error| error.text.to_owned()),
+        stuck_at: None,
+        repointed_to: [None, None],
+        reported: State::Unseen,
+    })
 }
 
 /// Reports what has become of a node's unplanned subscriptions since the sample `before`.

@@ -5,6 +5,7 @@ use crate::model::commands::{SubscriptionCommand, requests};
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::Effect;
 use crate::model::nodes::sample::LogLine;
+use crate::model::nodes::subscribers;
 use crate::model::nodes::topology::{GroupName, Subscription};
 use crate::model::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
 use crate::model::replication::status::HEARTBEAT_WARMUP_MS;
@@ -40,6 +41,7 @@ const CONNECTION_ERRORS: [&str; 5] = [
 /// Updates all subscriptions, reports what has changed, and repoints them to the current primaries.
 pub fn refresh_subscriptions(lab: &mut Lab) -> Vec<Effect> {
     lab.shared.primaries = lab.iter().filter_map(|group| group.group_name.clone().zip(group.primary.clone())).collect();
+    lab.shared.unplanned_status = subscribers::unplanned_status(lab);
     if lab.shared.subscriptions.is_empty() || lab.shared.is_resetting() {
         return Vec::new();
     }
@@ -127,8 +129,7 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     let failure = own.or(unattributed.filter(|_| seen.is_some_and(|(_, found)| found.rows.len() == 1)));
     // PostgreSQL counts an unreachable publisher as an error, too.
     let publisher_is_down = source.node(publisher).is_some_and(Node::is_down);
-    let is_connection_error = |error: &WorkerError| CONNECTION_ERRORS.iter().any(|words| error.text.contains(words));
-    let is_unreachable = own.is_none() && (publisher_is_down || unattributed.is_some_and(is_connection_error));
+    let is_unreachable = own.is_none() && (publisher_is_down || unattributed.is_some_and(WorkerError::is_connection_error));
     let fails = failed_at > Some(sent) && !is_unreachable;
     let late_us = LATE_US + lab.shared.regions.node_round_trip_us(publisher, subscriber);
     let state = match (row, age_us) {
@@ -172,17 +173,24 @@ fn count_unreplicated_writes(from: Model, to: Model, last_count: Option<(Stamp, 
 }
 
 /// An error that a background worker has logged.
-struct WorkerError<'a> {
-    text: &'a str,
+pub struct WorkerError<'a> {
+    pub text: &'a str,
     /// The replication origin whose change failed, which identifies the subscription.
     origin: Option<&'a str>,
     /// Where the failed transaction ends.
     end: Option<Lsn>,
 }
 
+impl WorkerError<'_> {
+    /// Whether the worker has lost its publisher, or can't reach it.
+    pub fn is_connection_error(&self) -> bool {
+        CONNECTION_ERRORS.iter().any(|words| self.text.contains(words))
+    }
+}
+
 /// The errors of workers that may belong to a failure seen at `failed_at`, the newest first. An apply error has the context "processing remote
 /// data for replication origin "pg_16412" ... in transaction 742, finished at 0/14F3EE8" (manual, Logical Replication, Conflicts).
-fn logged_worker_errors(node: &Node, failed_at: Stamp) -> Vec<WorkerError<'_>> {
+pub fn logged_worker_errors(node: &Node, failed_at: Stamp) -> Vec<WorkerError<'_>> {
     let is_recent = |logged: &&LogEntry| failed_at.ms_since(logged.at) <= SEEN_AFTER_MS;
     let mut details: Vec<&LogLine> = Vec::new();
     let mut errors = Vec::new();
@@ -242,7 +250,7 @@ fn state_message(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, St
     let awaits_log = status.last_error.is_none() && status.failed_at.is_some_and(|at| now.ms_since(at) < EXPLAINED_MS);
     let is_brief = now.ms_since(status.since) < RESTART_MS;
     let is_too_early = match state {
-        State::Unseen => true,
+        State::Unseen | State::Copying => true,
         State::Idle if status.publisher_is_down => false,
         State::Streaming | State::Connected => false,
         State::Failing => awaits_log,
@@ -272,7 +280,7 @@ fn state_message(lab: &Lab, status: &mut SubscriptionStatus) -> Option<(Tone, St
         State::Idle => (Tone::Warn, format!("{to} has no worker for the changes from {from}: its log says why")),
         State::Disabled => (Tone::Warn, format!("{to} has disabled its subscription to {from}")),
         State::Missing => (Tone::Warn, format!("{to} has no subscription to {from}")),
-        State::Unseen => return None,
+        State::Unseen | State::Copying => return None,
     })
 }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::basics::terms::worded;
 use crate::model::nodes::topology::{GroupName, Subscription};
-use crate::model::{Lsn, Model, NodeName, Stamp};
+use crate::model::{Lsn, Model, NodeName, Shared, Stamp};
 
 worded! {
     /// The state of a subscription.
@@ -19,6 +19,8 @@ worded! {
 Streaming = "streaming",
         /// Its worker runs; without a heartbeat nothing more is known.
         Connected = "connected",
+        /// It copies the existing rows of a table.
+        Copying = "copying",
         /// Nothing new arrives.
         Silent = "silent",
         /// A change can't be applied: PostgreSQL keeps retrying, and holds all later ones back.
@@ -104,6 +106,18 @@ impl SubscriptionStatus {
     /// Whether it uses the link between these two nodes.
     pub fn uses_link_between(&self, a: &NodeName, b: &NodeName) -> bool {
         (&self.publisher, &self.subscriber) == (a, b) || (&self.publisher, &self.subscriber) == (b, a)
+    }
+}
+
+impl Shared {
+    /// The subscriptions between groups that the screen draws: the planned ones, then those that were created by hand.
+    pub fn drawn_subscriptions(&self) -> impl Iterator<Item = &SubscriptionStatus> {
+        self.subscription_status.iter().chain(&self.unplanned_status)
+    }
+
+    /// Whether there is any.
+    pub fn has_drawn_subscriptions(&self) -> bool {
+        self.drawn_subscriptions().next().is_some()
     }
 }
 

@@ -37,7 +37,7 @@ pub(super) fn layout(area: Rect, lab: &Lab, view: &View) -> Option<(Vec<GroupAre
     let names = NAMED + if lab.iter().any(|model| standbys(model) > 0) { STANDBY_INDENT } else { 0 };
     let cell = (area.width.checked_sub(names)? / groups).min(CELLS.1);
     let spare = area.height.checked_sub(groups + 1)?;
-    if groups < 4 || cell < CELLS.0 || lab.shared.subscription_status.is_empty() {
+    if groups < 4 || cell < CELLS.0 || !lab.shared.has_drawn_subscriptions() {
         return None;
     }
     if let Some(parts) = mesh::side_by_side_layout(widgets::top_rows(area, spare), lab, 0, 0) {
@@ -84,7 +84,7 @@ impl Matrix {
                 );
             }
             for (x, to) in columns() {
-                let found = lab.shared.subscription_status.iter().find(|one| one.from == *from && one.to == *to);
+                let found = lab.shared.drawn_subscriptions().find(|one| one.from == *from && one.to == *to);
                 let text = match found {
                     Some(subscription) => cell_text(&lab.shared, subscription, width, theme),
                     None => Span::styled(if from == to { "·" } else { "–" }, theme.dim),

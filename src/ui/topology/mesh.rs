@@ -52,7 +52,7 @@ pub(super) fn group_and_error_areas(inner: Rect, lab: &Lab, view: &View) -> (Vec
     if let Some((parts, matrix)) = matrix::layout(above, lab, view) {
         return (parts, foot, Some(matrix));
     }
-    let incoming = lab.iter().map(|model| model.incoming_subscriptions().count()).max().unwrap_or(0) as u16;
+    let incoming = lab.iter().map(|model| incoming_subscriptions(model).count()).max().unwrap_or(0) as u16;
     let drawn = side_by_side_layout(above, lab, ARROW, 0)
         .or_else(|| ring_layout(above, lab))
         .or_else(|| side_by_side_layout(above, lab, 0, incoming));
@@ -74,7 +74,7 @@ pub(super) fn side_by_side_layout(
 ) -> Option<Vec<GroupArea>> {
     let trees: Vec<NodeTree> = lab.iter().map(NodeTree::of).collect();
     let is_pair = trees.len() == 2 && trees.iter().all(|tree| tree.root_indices().count() == 1);
-    if gap_width > 0 && (!is_pair || lab.shared.subscription_status.is_empty()) {
+    if gap_width > 0 && (!is_pair || !lab.shared.has_drawn_subscriptions()) {
         return None;
     }
     let leaves: u16 = trees.iter().map(NodeTree::leaf_count).sum();
@@ -167,7 +167,7 @@ fn draw_group(buf: &mut Buffer, group_area: &GroupArea, model: Model, view: &Vie
         widgets::lines(
             buf,
             group_area.incoming,
-            model.incoming_subscriptions().map(|subscription| subscription_line(model, subscription, theme)),
+            incoming_subscriptions(model).map(|subscription| subscription_line(model, subscription, theme)),
         );
         return;
     }
@@ -179,6 +179,11 @@ fn draw_group(buf: &mut Buffer, group_area: &GroupArea, model: Model, view: &Vie
     {
         widgets::line(buf, group_area.incoming, Line::styled(format!("{indent}{text}"), style));
     }
+}
+
+/// The subscriptions of a group, planned or not.
+fn incoming_subscriptions(model: Model<'_>) -> impl Iterator<Item = &SubscriptionStatus> {
+    model.shared.drawn_subscriptions().filter(move |status| Some(&status.to) == model.group_name.as_ref())
 }
 
 /// "◀ b streaming"
@@ -193,8 +198,7 @@ fn subscription_line(model: Model, subscription: &SubscriptionStatus, theme: &Th
 
 /// What a group gets: "gets b, c · misses d (cut)"; where that is too long, only what it misses.
 fn describe_incoming_changes(model: Model, max_width: u16, theme: &Theme) -> Option<(String, Style)> {
-    let arrows = model
-        .incoming_subscriptions()
+    let arrows = incoming_subscriptions(model)
         .map(|subscription| (subscription.from.as_str(), SubscriptionArrow::of(model.shared, subscription, theme)));
     let (healthy, unhealthy): (Vec<_>, Vec<_>) = arrows.partition(|(_, arrow)| arrow.is_healthy);
     let names: Vec<&str> = healthy.iter().map(|(from, _)| *from).collect();
@@ -215,7 +219,7 @@ fn draw_subscription_arrows(buf: &mut Buffer, area: Rect, lab: &Lab, [left, righ
     let rows = [(false, left.y, left.y + 1), (true, left.bottom() - 1, left.bottom() - 2)];
     for (source, (back, word_at, line_at)) in lab.iter().zip(rows) {
         let is_outflow = |subscription: &&SubscriptionStatus| Some(&subscription.from) == source.group_name.as_ref();
-        let Some(subscription) = lab.shared.subscription_status.iter().find(is_outflow) else { continue };
+        let Some(subscription) = lab.shared.drawn_subscriptions().find(is_outflow) else { continue };
         let arrow = SubscriptionArrow::of(&lab.shared, subscription, theme);
         let word = prose::clip(&arrow.word, usize::from(width));
         draw_text_at(buf, area, x + (width - prose::width(&word) as u16) / 2, word_at, &word, arrow.style);
@@ -243,5 +247,5 @@ fn apply_error_lines(lab: &Lab, width: usize, theme: &Theme) -> Vec<Line<'static
             width,
         ))
     };
-    lab.shared.subscription_status.iter().filter_map(trouble).flatten().collect()
+    lab.shared.drawn_subscriptions().filter_map(trouble).flatten().collect()
 }

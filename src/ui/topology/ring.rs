@@ -27,8 +27,7 @@ const LEAVES: u16 = 6;
 pub(super) fn layout(area: Rect, lab: &Lab) -> Option<Vec<Rect>> {
     let count = lab.group_count() as u16;
     let others = lab.iter().map(|model| model.nodes.len().saturating_sub(1) as u16).max()?;
-    let is_joined = !lab.shared.subscription_status.is_empty();
-    let levels = count.checked_sub(1).filter(|levels| is_joined && (1..=2).contains(levels))?;
+    let levels = count.checked_sub(1).filter(|levels| (1..=2).contains(levels))?;
     let width = (area.width.checked_sub(BETWEEN.0)? / 2).min(WIDTHS.1);
     let height = (area.height / levels).min(HEIGHTS.1);
     if width < WIDTHS.0 || height < HEIGHTS.0.max(others + 2) {
@@ -81,7 +80,7 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, boxes: &[Rect], lab: &Lab, vi
             draw_node_line(buf, line, &tree, at, view);
         }
     }
-    for subscription in &lab.shared.subscription_status {
+    for subscription in lab.shared.drawn_subscriptions() {
         if let Some((from, to)) =
             lab.group_index_by_name(&subscription.from).zip(lab.group_index_by_name(&subscription.to))
         {
