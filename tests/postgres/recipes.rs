@@ -14,7 +14,8 @@ const SUBSCRIPTION: &str = include_str!("../recipes/subscription.sh");
 const COMMITS: &str = include_str!("../recipes/commits.sh");
 const STANDBYS: &str = include_str!("../recipes/standbys.sh");
 const NEWER: &str = include_str!("../recipes/newer.sh");
-const STORIES: [&str; 5] = [FAILOVER, SUBSCRIPTION, COMMITS, STANDBYS, NEWER];
+const ONE_WAY: &str = include_str!("../recipes/one_way.sh");
+const STORIES: &[&str] = &[FAILOVER, SUBSCRIPTION, COMMITS, STANDBYS, NEWER, ONE_WAY];
 
 /// Runs a story in this `sh`.
 fn tell(mut shell: Command, story: &str) {
@@ -58,6 +59,12 @@ fn a_table_is_replicated_and_repaired() {
 fn commits_and_standbys_are_looked_after() {
     tell_here(COMMITS);
     tell_here(STANDBYS);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn changes_are_filtered_streamed_and_cut_over() {
+    tell_here(ONE_WAY);
 }
 
 /// The container only supplies the programs, and has no network.

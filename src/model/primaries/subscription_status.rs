@@ -129,7 +129,8 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     let failure = own.or(unattributed.filter(|_| seen.is_some_and(|(_, found)| found.rows.len() == 1)));
     // PostgreSQL counts an unreachable publisher as an error, too.
     let publisher_is_down = source.node(publisher).is_some_and(Node::is_down);
-    let is_unreachable = own.is_none() && (publisher_is_down || unattributed.is_some_and(WorkerError::is_connection_error));
+    let is_unreachable =
+        own.is_none() && (publisher_is_down || unattributed.is_some_and(WorkerError::is_connection_error));
     let fails = failed_at > Some(sent) && !is_unreachable;
     let late_us = LATE_US + lab.shared.regions.node_round_trip_us(publisher, subscriber);
     let state = match (row, age_us) {
