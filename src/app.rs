@@ -113,12 +113,8 @@ async fn run(cli: Cli) -> Result<u8> {
         Some(verb) => verb,
         None if is_interactive_terminal() => return run_start_screen(common, &Classroom::default()).await,
         None => {
-            return open_lab_then_start_screen(
-                common,
-                LabSpec::lesson(common, "01")?,
-                &RunMode::from_args(common, true),
-            )
-            .await;
+            let first = LabSpec::lesson(common, &common.open_course()?.lessons[0].source)?;
+            return open_lab_then_start_screen(common, first, &RunMode::from_args(common, true)).await;
         }
     };
     match verb {
@@ -131,7 +127,7 @@ async fn run(cli: Cli) -> Result<u8> {
                 .await
         }
         CliCommand::Play { lesson, solution, headless, reports, keep } => {
-            let spec = LabSpec::lesson_with_solution(common, &lesson, solution)?;
+            let spec = LabSpec::lesson_with_solution(common, &common.open_course()?.resolve(&lesson)?, solution)?;
             open_lab_then_start_screen(common, spec, &RunMode { reports, keep, ..RunMode::from_args(common, headless) })
                 .await
         }
@@ -166,6 +162,7 @@ async fn run(cli: Cli) -> Result<u8> {
         CliCommand::Psql { node, lab } => run::run_psql(lab.as_deref(), node.as_deref()).await,
         CliCommand::Shell(args) => cmd::shell::run(common, args).await,
         CliCommand::Notes { lab } => notes::run_notes_command(common, lab.as_deref()).await,
+        CliCommand::New { file } => cmd::new::run(common, &file),
         CliCommand::Check { files } => check::run(common, &files),
         CliCommand::Schema => print::print_json(&scenario::lesson_json_schema()).map(|()| exit::OK),
         CliCommand::List { recordings: true, .. } => list::list_recordings(common),
@@ -222,6 +219,10 @@ async fn open_menu_target(
             open_labs_in_sequence(common, LabSpec::sandbox(Topology::primary_with_standbys(2)), mode).await
         }
         MenuTarget::Lesson(name) => open_labs_in_sequence(common, LabSpec::lesson(common, &name)?, mode).await,
+        MenuTarget::CoreLesson(name) => {
+            let mode = RunMode { on_core_path: true, ..mode.clone() };
+            open_labs_in_sequence(common, LabSpec::lesson(common, &name)?, &mode).await
+        }
         MenuTarget::Recording(path) => {
             let code = replay::run(common, Some(path), mode).await?;
             Ok((code, if code == exit::OK { NextScreen::Start } else { NextScreen::Nothing }))
@@ -260,7 +261,7 @@ async fn open_labs_in_sequence(common: &GlobalOptions, mut spec: LabSpec, mode: 
         let (code, after) = open_and_run_lab(common, spec, mode).await?;
         let (next, command) = match &after {
             NextScreen::Nothing => return Ok((code, after)),
-            NextScreen::Lesson(next) => (Some(next), format!("replab play {}", next.split('-').next().unwrap_or(next))),
+            NextScreen::Lesson(next) => (Some(next), format!("replab {}", common.open_course()?.play_arguments(next))),
             NextScreen::Start => (None, "replab".to_owned()),
         };
         if common.record.is_some() || !mode.reports.is_empty() {

@@ -8,7 +8,8 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use crate::chaos::kinds::ChaosFaultKind;
 use crate::model::Stamp;
 use crate::model::replication::sync_rule::SyncRule;
-use crate::scenario::Consent;
+use crate::scenario::course::{self, Course};
+use crate::scenario::{Consent, LoadError};
 use crate::ui::Shade;
 
 mod exam;
@@ -104,6 +105,9 @@ pub struct GlobalOptions {
     /// Join a class: send your exercise progress and commands to the teacher's shared lab, at the address on the projector.
     #[arg(long, global = true, value_name = "ADDRESS/WORD")]
     pub join: Option<String>,
+    /// Use the course in this folder instead of the built-in one.
+    #[arg(long, global = true, value_name = "FOLDER")]
+    pub course: Option<PathBuf>,
     /// Print JSON on standard output.
     #[arg(long, global = true)]
     pub json: bool,
@@ -131,6 +135,11 @@ impl GlobalOptions {
     /// What `--allow-shell` says.
     pub fn consent(&self) -> Consent {
         if self.allow_shell { Consent::Given } else { Consent::Withheld }
+    }
+
+    /// The course that `--course` names, else the built-in one.
+    pub fn open_course(&self) -> Result<Course, LoadError> {
+        self.course.as_deref().map_or_else(|| Ok(course::BUILT_IN.clone()), Course::open)
     }
 
     /// Fails under `--read-only`. `change` says what would be changed, e.g. "price changes its lab".
@@ -242,8 +251,8 @@ pub enum CliCommand {
     ///
     /// `replab notes` follows the class in a second terminal.
     Class {
-        /// Their numbers, their names, or files.
-        #[arg(value_name = "LESSON", default_values = ["01", "07", "08", "10", "20", "41", "51"])]
+        /// Their numbers, their names, or files; default: the course's own selection.
+        #[arg(value_name = "LESSON")]
         lessons: Vec<String>,
         /// The length of the class, e.g. 90m; default: the sum of the lessons' lengths.
         #[arg(long = "for", value_name = "TIME", value_parser = parse_duration)]
@@ -374,9 +383,14 @@ pub enum CliCommand {
         #[arg(long, value_name = "ID")]
         lab: Option<String>,
     },
-    /// Validate lesson files without starting any server.
+    /// Write a commented lesson or course file to start from.
+    New {
+        /// A new file: NAME.toml for a lesson, or FOLDER/course.toml for a course of the lessons in that folder.
+        file: PathBuf,
+    },
+    /// Validate lessons and courses without starting any server.
     Check {
-        /// Files, or numbers or names of lessons.
+        /// Files, folders of courses, or numbers or names of lessons.
         #[arg(required = true, value_name = "FILE")]
         files: Vec<String>,
     },

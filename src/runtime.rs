@@ -16,7 +16,7 @@ use crate::model::lock_ignoring_poison;
 mod any;
 pub mod docker;
 mod events;
-mod hash;
+pub mod hash;
 pub mod install;
 mod log_line;
 mod nodes;

@@ -12,6 +12,7 @@ use crate::model::lessons::script::Script;
 use crate::model::nodes::topology::Topology;
 
 mod cluster;
+pub mod course;
 mod diagnostic;
 pub mod draft;
 mod edition;
@@ -40,7 +41,7 @@ pub struct Scenario {
     pub topology: Topology,
     /// The writer's first plan.
     pub writer: WriterPlan,
-    /// Its course level: "basics", …
+    /// Its intended audience: "basics", …
     pub level: String,
     /// How many minutes it takes, with reading.
     pub minutes: Option<u32>,
@@ -116,12 +117,6 @@ shipped![
     "60-publish-and-subscribe",
 ];
 
-/// The shipped lesson after this one.
-pub fn next_shipped_lesson(name: &str) -> Option<&'static str> {
-    let at = SHIPPED.iter().position(|(shipped, _)| *shipped == name)?;
-    SHIPPED.get(at + 1).map(|(next, _)| *next)
-}
-
 /// Whether the user lets lesson files run programs and superuser SQL (`--allow-shell`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consent {
@@ -168,6 +163,13 @@ pub enum LoadError {
         name: String,
         /// The shipped lesson with the most similar name.
         near: Option<String>,
+    },
+    /// An own course has no lesson of that number.
+    #[error("the course has no lesson {name}; `replab list --course {dir}` shows its lessons")]
+    NotInCourse {
+        name: String,
+        /// The course's folder.
+        dir: String,
     },
     /// The lesson has no built-in solution of that number.
     #[error("{name} {}", if *.solutions == 0 { "has no task: omit --solution".to_owned() } else { format!("has solutions 1 to {solutions}: name one of them") })]
@@ -229,11 +231,15 @@ fn find_lesson_name_and_text(name: &str) -> Result<(String, String), LoadError> 
     }
     let path = Path::new(name);
     let meant_as_path = name.contains('/') || path.extension().is_some_and(|end| end == "toml");
-    if !meant_as_path && !path.is_file() {
+    if !meant_as_path && !path.is_file() && !path.join(course::COURSE_FILE).is_file() {
         let near = closest_spelling(name, SHIPPED.iter().map(|(file, _)| &file[3..]));
         return Err(LoadError::Unknown { name: name.chars().take(80).collect(), near: near.map(str::to_owned) });
     }
-    Ok((name.to_owned(), read(path)?))
+    if course::is_course_file(path) || path.join(course::COURSE_FILE).is_file() {
+        let why = format!("it is a course, not a lesson; open it with `replab --course {name}`");
+        return Err(LoadError::Unreadable { path: name.to_owned(), why });
+    }
+    Ok((name.to_owned(), read(path, "a lesson")?))
 }
 
 /// The shipped topologies by name. The first line of each describes it.
@@ -248,28 +254,29 @@ pub fn load_topology(path: &Path) -> Result<Topology, LoadError> {
     if let Some((name, text)) = TOPOLOGIES.iter().find(|(name, _)| path.as_os_str() == *name) {
         return Ok(file::parse_topology(name, text)?);
     }
-    let text = read(path)?;
+    let text = read(path, "a topology")?;
     Ok(file::parse_topology(&path.display().to_string(), &text)?)
 }
 
 const SIZE_MAX: u64 = 1024 * 1024;
 
-fn read(path: &Path) -> Result<String, LoadError> {
+/// `what` is what messages call the file: "a lesson".
+fn read(path: &Path, what: &str) -> Result<String, LoadError> {
     let name = path.display().to_string();
     let mut bytes = Vec::new();
     let whole = regular_file::open(path).and_then(|file| file.take(SIZE_MAX + 1).read_to_end(&mut bytes));
     whole.map_err(|e| LoadError::Unreadable { path: name.clone(), why: e.to_string() })?;
-    let invalid = |text: &str, span, why| {
-        let shown = vec![Diagnostic::new(Severity::Error, &name, text, span, why)];
+    let invalid = |text: &str, span, why: String| {
+        let shown = vec![Diagnostic::new(Severity::Error, &name, text, span, &why)];
         LoadError::Invalid(Diagnostics { shown, more: 0 })
     };
     if bytes.len() as u64 > SIZE_MAX {
-        return Err(invalid("", 0..0, "the file exceeds the size limit for a lesson (1 MiB)"));
+        return Err(invalid("", 0..0, format!("the file exceeds the size limit for {what} (1 MiB)")));
     }
     String::from_utf8(bytes).map_err(|error| {
         let at = error.utf8_error().valid_up_to();
         let text = String::from_utf8_lossy(error.as_bytes());
-        invalid(&text, at..at + 1, "invalid UTF-8: a lesson must be a UTF-8 text file")
+        invalid(&text, at..at + 1, format!("invalid UTF-8: {what} must be a UTF-8 text file"))
     })
 }
 

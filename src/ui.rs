@@ -28,6 +28,7 @@ mod layout;
 pub mod lesson;
 mod markdown;
 mod metrics;
+pub mod next_lesson;
 mod node_badge;
 pub mod notes;
 mod outlook;

@@ -11,6 +11,7 @@ pub(super) mod exam;
 pub(super) mod export;
 pub(super) mod list;
 pub(super) mod man;
+pub(super) mod new;
 pub(super) mod notes;
 pub(super) mod price;
 pub(super) mod replay;

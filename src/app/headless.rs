@@ -42,6 +42,8 @@ pub struct RunMode {
     pub table: bool,
     /// The lesson's position in its class, if it is part of one.
     pub class: Option<Schedule>,
+    /// Whether the next lesson is that of the core path.
+    pub on_core_path: bool,
     /// The viewers and the teacher's list, which persist across labs.
     pub classroom: Classroom,
 }

@@ -95,11 +95,11 @@ fn as_seen_by_a_reader(mut lab: Lab, at: Stamp, msg: Msg) -> Lab {
 
 /// The sentence that says how to play the shipped lesson after this one, in markdown.
 fn describe_next_shipped_lesson(name: &str) -> Option<String> {
-    let next = scenario::next_shipped_lesson(name)?;
+    let next = scenario::course::BUILT_IN.next_after(name, false)?;
     Some(format!(
-        "Next lesson: **{}**. Play it with `replab play {}`.",
-        scenario::load(next).ok()?.script.title,
-        &next[..2]
+        "Next lesson: **{}**. Play it with `replab play {:02}`.",
+        scenario::load(&next.source).ok()?.script.title,
+        next.number
     ))
 }
 

@@ -1,4 +1,4 @@
-//! The learner's progress: which lessons were completed, when, and with what score. One file, written atomically. A corrupt file is kept.
+//! The learner's progress: which lessons were completed, when, and with what score. One file for each course, written atomically. A corrupt file is kept.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -11,7 +11,9 @@ use crate::app::paths;
 use crate::model::Shared;
 use crate::model::basics::text::{count_with_noun, escape_control_chars};
 use crate::model::lessons::script::{Script, StepKind};
-use crate::scenario::{self, SHIPPED};
+use crate::runtime::hash::{FNV_BASIS, fnv};
+use crate::scenario;
+use crate::scenario::course::{Course, CourseLesson};
 
 /// The version of the file's format. A newer file is left unchanged.
 const FORMAT: u32 = 1;
@@ -68,10 +70,23 @@ impl Default for CourseProgress {
     }
 }
 
+impl CourseProgress {
+    /// The last completion of a lesson.
+    pub fn of(&self, lesson: &CourseLesson) -> Option<&LessonCompletion> {
+        self.lessons.get(scenario::resolve_renamed_lesson(&lesson.name))
+    }
+}
+
+/// The directory of a course's progress file. That of an own course depends on its title, so that its folder may move.
+fn progress_dir(course: &Course) -> io::Result<PathBuf> {
+    let state = paths::xdg_base_dirs().map_err(io::Error::other)?.state;
+    let id = fnv(FNV_BASIS, course.title.as_bytes());
+    Ok(if course.dir.is_some() { state.join(format!("courses/{id:016x}")) } else { state })
+}
+
 /// The saved progress, and a warning if the file is corrupt or unreadable.
-pub fn saved_progress_and_warning() -> (CourseProgress, Option<String>) {
-    let found =
-        paths::xdg_base_dirs().map_err(io::Error::other).and_then(|dirs| load_progress_and_warning(&dirs.state));
+pub fn saved_progress_and_warning(course: &Course) -> (CourseProgress, Option<String>) {
+    let found = progress_dir(course).and_then(|dir| load_progress_and_warning(&dir));
     found.unwrap_or_else(|why| (CourseProgress::default(), Some(format!("your progress can't be read: {why}"))))
 }
 
@@ -116,7 +131,7 @@ pub fn record_completion(dir: &Path, script: &Script) -> io::Result<Option<Strin
     let lock = File::options().create(true).append(true).open(dir.join(LOCK))?;
     lock.lock()?;
     let (mut progress, warning) = load_progress_and_warning(dir)?;
-    let lesson = progress.lessons.entry(script.name.clone()).or_default();
+    let lesson = progress.lessons.entry(scenario::resolve_renamed_lesson(script.file_stem()).to_owned()).or_default();
     *lesson = LessonCompletion { times: lesson.times.saturating_add(1), ..completion_from_script(script) };
     let mut file = tempfile::NamedTempFile::new_in(dir)?;
     serde_json::to_writer_pretty(&mut file, &progress)?;
@@ -141,26 +156,23 @@ pub struct ProgressTracker {
 
 impl ProgressTracker {
     /// Checks whether the lesson is over; returns a warning for the user.
-    pub fn record_if_lesson_completed(&mut self, lab: &Shared) -> Option<String> {
+    pub fn record_if_lesson_completed(&mut self, lab: &Shared, course: &Course) -> Option<String> {
         let over = lab.lesson().filter(|script| script.interactive && script.is_over());
         let Some(script) = over else {
             self.recorded = false;
             return None;
         };
-        if std::mem::replace(&mut self.recorded, true) || !counts_as_completed(script) {
+        if std::mem::replace(&mut self.recorded, true) || !counts_as_completed(script, course) {
             return None;
         }
-        let recorded =
-            paths::xdg_base_dirs().map_err(io::Error::other).and_then(|dirs| record_completion(&dirs.state, script));
+        let recorded = progress_dir(course).and_then(|dir| record_completion(&dir, script));
         recorded.unwrap_or_else(|why| Some(format!("your progress could not be saved: {why}")))
     }
 }
 
-/// Only completed built-in lessons count: none that was aborted or had chapters skipped.
-fn counts_as_completed(script: &Script) -> bool {
-    !script.skipped
-        && script.results.len() == script.steps.len()
-        && SHIPPED.iter().any(|(name, _)| *name == script.name)
+/// Only completed lessons of the course count: none that was aborted or had chapters skipped.
+fn counts_as_completed(script: &Script, course: &Course) -> bool {
+    !script.skipped && script.results.len() == script.steps.len() && course.lesson_of(&script.name).is_some()
 }
 
 #[cfg(test)]
@@ -224,7 +236,8 @@ mod tests {
         let own = script("mine.toml");
         let broken = Script { results: Vec::new(), ..script("01-first-steps") };
         let skipped = Script { skipped: true, ..script("01-first-steps") };
-        assert_eq!([&own, &broken, &skipped].map(counts_as_completed), [false, false, false]);
-        assert!(counts_as_completed(&script("01-first-steps")));
+        let counts = |script: &Script| counts_as_completed(script, &scenario::course::BUILT_IN);
+        assert_eq!([&own, &broken, &skipped].map(counts), [false, false, false]);
+        assert!(counts(&script("01-first-steps")));
     }
 }

@@ -23,6 +23,7 @@ use crate::recording::keyframes::RecordingSource;
 use crate::runtime::Runtime;
 use crate::ui;
 use crate::ui::bindings::TABLE;
+use crate::ui::next_lesson::NextLesson;
 use crate::ui::start_menu::{MenuTarget, StartIntent, StartMenu};
 use crate::ui::windows::command::CommandWindow;
 use crate::ui::windows::help::HelpWindow;
@@ -85,7 +86,11 @@ pub async fn show_lab_until_quit<R: Runtime>(
     session: &mut LabSession<R>,
     ended: &mut ShutdownSignal,
 ) -> Result<QuitMode> {
+    let course = common.open_course()?;
     let mut screen = Screen::enter(common)?;
+    if let Some(script) = session.lab.shared.lesson() {
+        screen.view.next_lesson = NextLesson::in_course(&course, script, mode.on_core_path);
+    }
     (screen.view.keep, screen.view.class) = (mode.keep, mode.class.clone());
     session.projector = Some(Projector { class: mode.class.clone(), ..Projector::default() });
     let mut live = LiveScreen { screen, session, past: None };
@@ -95,7 +100,7 @@ pub async fn show_lab_until_quit<R: Runtime>(
     let mut due = drawn;
     let mut progress = ProgressTracker::default();
     loop {
-        if let Some(warning) = progress.record_if_lesson_completed(&live.session.lab.shared) {
+        if let Some(warning) = progress.record_if_lesson_completed(&live.session.lab.shared, &course) {
             live.screen.view.show_toast(Tone::Warn, warning);
         }
         if Instant::now() >= due {

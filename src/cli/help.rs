@@ -15,6 +15,7 @@ const SCREEN: &[&str] = &["no-color", "theme", "ascii"];
 const OUTPUT: &[&str] = &["json", "quiet"];
 const SESSION: &[&str] = &["record", "share", "join"];
 const CONSENT: &[&str] = &["allow-shell"];
+const COURSE: &[&str] = &["course"];
 const LAB: OptionSets = &[SELECT, START, SCREEN, OUTPUT, SESSION, &["read-only"]];
 
 /// The headings of `replab --help`, their subcommands, and the global options that affect each subcommand.
@@ -22,8 +23,8 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
     (
         "Learn",
         &[
-            ("play", &[SELECT, START, SCREEN, OUTPUT, SESSION, CONSENT, &["read-only"]]),
-            ("list", &[SELECT, &["no-fetch", "json"]]),
+            ("play", &[SELECT, START, SCREEN, OUTPUT, SESSION, CONSENT, COURSE, &["read-only"]]),
+            ("list", &[COURSE, SELECT, &["no-fetch", "json"]]),
             ("replay", &[SCREEN, OUTPUT]),
         ],
     ),
@@ -51,11 +52,12 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
     (
         "Teach",
         &[
-            ("class", &[CONSENT, SELECT, START, SCREEN, OUTPUT, &["share", "join", "read-only"]]),
+            ("class", &[COURSE, CONSENT, SELECT, START, SCREEN, OUTPUT, &["share", "join", "read-only"]]),
             ("notes", &[SCREEN, OUTPUT, &["read-only"]]),
             ("share", &[OUTPUT]),
-            ("course", &[CONSENT, SELECT, START, &["quiet", "theme", "share", "join", "read-only"]]),
+            ("course", &[COURSE, CONSENT, SELECT, START, &["quiet", "theme", "share", "join", "read-only"]]),
             ("export", &[&["quiet", "theme"]]),
+            ("new", &[&["quiet"]]),
             ("check", &[CONSENT, OUTPUT]),
             ("schema", &[]),
         ],
@@ -89,7 +91,8 @@ fn effective_options(matches: &ArgMatches) -> Option<(&str, OptionSets)> {
     let (_, listed) = SECTIONS.into_iter().flat_map(|(_, rows)| rows).find(|(known, _)| *known == name)?;
     let found: (&str, OptionSets) = match (name, args.subcommand_name()) {
         ("run", _) if args.get_flag("fresh") => ("run --fresh", &[SELECT, START, SESSION, &["quiet", "read-only"]]),
-        ("list", _) if args.get_flag("recordings") || args.get_flag("progress") => (name, &[&["json"]]),
+        ("list", _) if args.get_flag("recordings") => (name, &[&["json"]]),
+        ("list", _) if args.get_flag("progress") => (name, &[COURSE, &["json"]]),
         ("image", Some("build")) => ("image build", &[&["image", "postgres", "quiet"]]),
         ("image", _) => ("image list", &[&["json"]]),
         _ => (name, *listed),

@@ -130,6 +130,20 @@ fn html_element_name(of: TagEnd) -> Option<&'static str> {
     })
 }
 
+/// The value of `dir` for a text in Markdown. Browsers go by the first letter, but an Arabic sentence may well begin with "s2" or "PostgreSQL".
+pub(crate) fn text_direction(markdown: &str) -> &'static str {
+    let is_right_to_left =
+        |c: &char| matches!(c, '\u{590}'..='\u{8ff}' | '\u{fb1d}'..='\u{fdff}' | '\u{fe70}'..='\u{fefc}');
+    let (mut words, mut right_to_left) = (0, 0);
+    // Every other piece is code.
+    for word in markdown.split('`').step_by(2).flat_map(str::split_whitespace) {
+        let first_letter = word.chars().find(|c| c.is_alphabetic());
+        words += usize::from(first_letter.is_some());
+        right_to_left += usize::from(first_letter.as_ref().is_some_and(is_right_to_left));
+    }
+    if right_to_left > 0 && right_to_left * 3 >= words { "rtl" } else { "ltr" }
+}
+
 /// Escapes a text. Characters that can't be shown, or turn the reading direction, are dropped: XML can't express them.
 fn escape(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());

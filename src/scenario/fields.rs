@@ -139,6 +139,27 @@ pub static LESSON: TableSchema = TableSchema {
     ],
 };
 
+/// A `course.toml`.
+pub static COURSE: TableSchema = TableSchema {
+    what: "a course",
+    fields: &[
+        required_field("title", FieldKind::Text, "what it is called"),
+        optional_field("summary", FieldKind::Text, "what it teaches, in a line"),
+        optional_field("language", FieldKind::Text, "the language tag of its lessons; default: en"),
+        optional_field("core", FieldKind::Texts, "the lessons that a beginner should play first"),
+        optional_field("class", FieldKind::Texts, "the lessons that `replab class` plays by default"),
+        optional_field("part", FieldKind::Tables(&PART), "the parts, in order"),
+    ],
+};
+
+static PART: TableSchema = TableSchema {
+    what: "a part",
+    fields: &[
+        required_field("title", FieldKind::Text, "its subject"),
+        required_field("lessons", FieldKind::Texts, "files in the course's folder or built-in lessons, in order"),
+    ],
+};
+
 /// The file of the shipped recipes.
 pub static RECIPES: TableSchema = TableSchema { what: "a list of recipes", fields: &[OWN_RECIPES] };
 

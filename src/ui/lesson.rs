@@ -280,7 +280,7 @@ fn finished_lesson_lines(script: &Script, width: usize, view: &View) -> Vec<Line
         (_, 0) => String::new(),
         (right, asked) => format!("{right} of {asked} questions right"),
     };
-    let next = if view.next_lesson_name(script).is_some() { "N next lesson  " } else { "" };
+    let next = if view.next_lesson_name(script).is_ok() { "N next lesson  " } else { "" };
     if width < 60 {
         let below = line![format!(" {score}"), span!(theme.key; "  {next}X leaves")];
         return vec![Line::from(widgets::badge(&held, style)), below];

@@ -22,16 +22,26 @@ const WIDEST: u16 = 100;
 const LONGEST: u16 = 60;
 /// The indent of an explanation below its entry.
 const BELOW: usize = 7;
+/// The sign of a lesson on the core path.
+pub const CORE_MARK: &str = "◆";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MenuTarget {
     Sandbox,
     /// A lesson, by its name.
     Lesson(String),
+    /// The same, opened from the core path: the next lesson is that of the core path.
+    CoreLesson(String),
     /// A recording, by its path.
     Recording(String),
     /// What earlier labs left: to be removed.
     Leftovers,
+}
+
+impl MenuTarget {
+    pub fn is_lesson(&self) -> bool {
+        matches!(self, Self::Lesson(_) | Self::CoreLesson(_))
+    }
 }
 
 /// An entry of the menu.
@@ -50,12 +60,16 @@ pub struct MenuEntry {
     pub minutes: Option<u32>,
     /// Whether it was done before.
     pub done: bool,
+    /// Whether it is a lesson of the core path.
+    pub is_core: bool,
     /// The major version of PostgreSQL that a lesson needs, if this machine can't get it.
     pub missing_major: Option<u32>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StartMenu {
+    /// The title of an own course.
+    pub course: Option<String>,
     /// The entries: the next lesson and the sandbox first, or recordings where no lab can run.
     pub entries: Vec<MenuEntry>,
     /// The index of the entry under the cursor.
@@ -96,6 +110,8 @@ impl StartMenu {
                 Key::Char(digit @ '0'..='9') => self.select_by_typed_number(typed, [*digit]),
                 Key::Up | Key::BackTab | Key::Char('k') => self.move_selection(-1),
                 Key::Down | Key::Tab | Key::Char('j') => self.move_selection(1),
+                Key::Left | Key::Char('h') => self.select_group(false),
+                Key::Right | Key::Char('l') => self.select_group(true),
                 Key::PageUp => self.move_selection(-10),
                 Key::PageDown => self.move_selection(10),
                 Key::Home => self.move_selection(isize::MIN),
@@ -118,9 +134,19 @@ impl StartMenu {
         self.selected = clamped_index(self.selected, by, self.entries.len());
     }
 
-    /// "08" goes to lesson 8, and so does "8"; to its recording where that comes first.
+    /// Selects the first entry of the next group; or, backwards, of this or the previous group.
+    fn select_group(&mut self, forwards: bool) {
+        let is_first = |at: &usize| *at == 0 || self.entries[*at - 1].group != self.entries[*at].group;
+        let mut firsts = (0..self.entries.len()).filter(is_first);
+        let found =
+            if forwards { firsts.find(|at| *at > self.selected) } else { firsts.rfind(|at| *at < self.selected) };
+        self.selected = found.unwrap_or(self.selected);
+    }
+
+    /// "08" goes to lesson 8 in its part, and so does "8"; to its recording where that comes first.
     fn select_by_typed_number(&mut self, mut typed: String, digits: impl IntoIterator<Item = char>) {
-        let lesson = |text: &str| text.parse().ok().and_then(|n| self.entries.iter().position(|e| e.number == Some(n)));
+        let has_number = |e: &MenuEntry, n| e.number == Some(n) && !matches!(e.target, MenuTarget::CoreLesson(_));
+        let lesson = |text: &str| text.parse().ok().and_then(|n| self.entries.iter().position(|e| has_number(e, n)));
         for digit in digits {
             let both = format!("{typed}{digit}");
             self.selected = lesson(&both).or_else(|| lesson(&digit.to_string())).unwrap_or(self.selected);
@@ -154,14 +180,21 @@ fn content_list_and_notes_areas(area: Rect, menu: &StartMenu) -> (Rect, Rect, Re
 
 fn draw(buf: &mut Buffer, menu: &StartMenu, theme: &Theme) {
     let (inner, list, notes_area) = content_list_and_notes_areas(buf.area, menu);
-    let what = Span::styled("  a PostgreSQL replication lab: real servers, broken on purpose", theme.dim);
+    let what = match &menu.course {
+        Some(title) => span!(theme.title; "  {title}"),
+        None => Span::styled("  a PostgreSQL replication lab: real servers, broken on purpose", theme.dim),
+    };
     let machine = prose::clipped_line(&menu.machine, theme.dim, usize::from(inner.width));
     widgets::lines(buf, widgets::skip_top_rows(inner, 1), [Span::styled("replab", theme.primary) + what, machine]);
     draw_entries(buf, list, menu, theme);
     let lines = menu.notes.iter().flat_map(|(t, text)| note_lines(*t, text, inner.width, widgets::tone(theme, *t)));
     widgets::lines(buf, notes_area, lines);
-    let keys = [("↑↓", "select"), ("0-9", "number"), ("Enter", "open"), ("?", "help"), ("q", "quit")];
-    let spans = keys.into_iter().flat_map(|(key, word)| [Span::styled(key, theme.key), span!(theme.dim; " {word}   ")]);
+    let keys = [("↑↓", "select"), ("←→", "part"), ("0-9", "number"), ("Enter", "open"), ("?", "help"), ("q", "quit")];
+    let fits = |(key, _): &(&str, &str)| inner.width >= 64 || *key != "←→";
+    let spans = keys
+        .into_iter()
+        .filter(fits)
+        .flat_map(|(key, word)| [Span::styled(key, theme.key), span!(theme.dim; " {word}   ")]);
     widgets::line(buf, widgets::last_row(inner), spans.collect::<Line>());
 }
 
@@ -177,7 +210,7 @@ enum MenuRow<'a> {
 }
 
 fn group_heading(menu: &StartMenu, group: &str) -> String {
-    let is_lesson = |e: &MenuEntry| matches!(e.target, MenuTarget::Lesson(_)) || e.missing_major.is_some();
+    let is_lesson = |e: &MenuEntry| e.target.is_lesson() || e.missing_major.is_some();
     let lessons = || menu.entries.iter().filter(|e| e.group == group && is_lesson(e));
     match (lessons().filter(|e| e.done).count(), lessons().count()) {
         (0, _) => group.to_owned(),
@@ -208,7 +241,8 @@ fn rows_and_first_visible<'a>(
         }
     }
     let last = rows.iter().rposition(|(_, at)| *at == Some(menu.selected)).unwrap_or(0);
-    let first = (last + 3).min(rows.len()).saturating_sub(usize::from(area.height));
+    // The selected entry stands in the middle, so that the rest of its part is seen.
+    let first = (last + usize::from(area.height / 2).max(1)).min(rows.len()).saturating_sub(usize::from(area.height));
     (rows, first)
 }
 
@@ -238,8 +272,9 @@ fn draw_entry(buf: &mut Buffer, line: Rect, entry: &MenuEntry, selected: bool, t
     let cells = [
         Cell::new(1, if entry.done { "✔" } else { " " }, theme.good),
         Cell::right_aligned(2, &number, theme.dim),
-        Cell::new(line.width.saturating_sub(BELOW as u16 + 15).min(LONGEST), &entry.title, Style::new()),
+        Cell::new(line.width.saturating_sub(BELOW as u16 + 16).min(LONGEST), &entry.title, Style::new()),
         Cell::right_aligned(6, &remark, style),
+        Cell::new(1, if entry.is_core { CORE_MARK } else { " " }, theme.key),
     ];
     widgets::draw_list_row(buf, line, selected, &cells, theme);
 }

@@ -14,6 +14,7 @@ use crate::model::lessons::script::{HighlightTarget, ScreenPart, Script};
 use crate::model::{Lab, Model, Node, NodeName, Stamp};
 use crate::ui::bindings::actions::why_next_step_is_blocked;
 use crate::ui::class::{ClassStatus, Schedule};
+use crate::ui::next_lesson::NextLesson;
 use crate::ui::shell::ShellPane;
 use crate::ui::theme::{ColourMode, Glyphs, Shade, Theme};
 use crate::ui::windows::input_line::InputLine;
@@ -252,6 +253,7 @@ pub struct View {
     pub keep: bool,
     /// Where the lesson stands in its class, if it is one.
     pub class: Option<Schedule>,
+    pub next_lesson: NextLesson,
     /// The audience, while the lab is shared.
     pub audience: Option<ClassStatus>,
     /// How this pair stands in a teacher's list, if it has joined one.
@@ -341,14 +343,6 @@ impl View {
     pub fn overlay_name(&self) -> Option<&'static str> {
         let window = self.windows.last().map(|window| window.name());
         window.or(self.past.as_ref().map(|_| "the past"))
-    }
-
-    /// The name of the lesson after this one: the next of its class, or by number.
-    pub(super) fn next_lesson_name(&self, script: &Script) -> Option<String> {
-        match &self.class {
-            Some(class) => class.next.clone(),
-            None => crate::scenario::next_shipped_lesson(&script.name).map(str::to_owned),
-        }
     }
 
     /// Copies the selected group, node and panel from another view. A page has no panel for the lesson, and never a shell.

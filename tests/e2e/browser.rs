@@ -146,15 +146,15 @@ fn each_page_of_the_course_opens_from_the_index() {
     let mut browser = Browser::start((1280, 720));
     browser.open(&url(&env, "site/index.html"));
     browser.screenshot("course");
-    let links = browser.eval("[...document.links].map((link) => link.href)");
+    let links = browser.eval("[...document.querySelectorAll('.part a')].map((link) => link.href)");
     let links = links.as_array().unwrap();
     assert_eq!(links.len(), SHIPPED.len());
-    for (link, (name, _)) in links.iter().zip(SHIPPED) {
+    for (link, lesson) in links.iter().zip(&replab::scenario::course::BUILT_IN.lessons) {
         browser.open(link.as_str().unwrap());
         browser.until(PLAYS);
         browser.press("End");
         browser.until_text("This is the end of the lesson");
-        browser.until_text(&format!("replab play {}", &name[..2]));
+        browser.until_text(&format!("replab play {}", &lesson.name[..2]));
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use replab::scenario::{SHIPPED, parse};
+use replab::scenario::course::BUILT_IN;
 
 use pages::{cheat_sheet, contents, page};
 
@@ -13,7 +13,7 @@ mod pages;
 fn handbook_is_up_to_date() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/course");
     let bless = std::env::var_os("REPLAB_BLESS").is_some();
-    let lessons: Vec<_> = SHIPPED.iter().map(|(name, text)| parse(name, text).unwrap()).collect();
+    let lessons = BUILT_IN.read_for_listing().unwrap();
     let mut pages = vec![("README.md".to_owned(), contents(&lessons))];
     pages.extend(lessons.iter().map(|lesson| (format!("{}.md", lesson.script.name), page(lesson))));
     pages.push(("../cheat-sheet.md".to_owned(), cheat_sheet(&lessons)));

@@ -7,6 +7,7 @@ mod architecture;
 mod class;
 mod commands;
 mod course;
+mod course_file;
 mod diagnostics;
 mod exam;
 mod format_1;

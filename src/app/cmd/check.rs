@@ -1,4 +1,6 @@
-//! `replab check`: validates lesson files without starting a lab.
+//! `replab check`: validates lessons and courses without starting a lab.
+
+use std::path::Path;
 
 use color_eyre::eyre::Result;
 use serde_json::json;
@@ -6,14 +8,15 @@ use serde_json::json;
 use crate::app::print::{print, print_json, print_message};
 use crate::cli::{GlobalOptions, exit};
 use crate::model::escape_control_chars;
-use crate::scenario::{self, Diagnostics, LoadError, Severity};
+use crate::scenario::course::{BUILT_IN, COURSE_FILE, Course, is_course_file};
+use crate::scenario::{self, Consent, Diagnostics, LoadError, Severity};
 
-/// Prints each file's diagnostics on standard error, and one line for each valid file.
+/// Prints each file's diagnostics on standard error, and one line for each valid file. A course stands for its own file and its lessons.
 pub fn run(common: &GlobalOptions, files: &[String]) -> Result<u8> {
     let mut code = exit::OK;
     let mut rows = Vec::new();
-    for file in files {
-        let diagnostics = match scenario::load_and_check(file, common.consent()) {
+    for (file, checked) in files.iter().flat_map(|name| check_lesson_or_course(name, common.consent())) {
+        let diagnostics = match checked {
             Ok(found) => found,
             // A file that isn't UTF-8 gets a diagnostic with a position, too.
             Err(LoadError::Invalid(diagnostics)) => diagnostics,
@@ -39,13 +42,29 @@ pub fn run(common: &GlobalOptions, files: &[String]) -> Result<u8> {
             }
         }
         if !common.json {
-            print_summary(common, file, &diagnostics)?;
+            print_summary(common, &file, &diagnostics)?;
         }
     }
     if common.json {
         print_json(&rows)?;
     }
     Ok(code)
+}
+
+/// The name and the result of each file that `name` stands for.
+fn check_lesson_or_course(name: &str, consent: Consent) -> Vec<(String, Result<Diagnostics, LoadError>)> {
+    let check_lesson = |name: &str| (name.to_owned(), scenario::load_and_check(name, consent));
+    let path = Path::new(name);
+    if !is_course_file(path) && (!path.is_dir() || BUILT_IN.find(name).is_some()) {
+        return vec![check_lesson(name)];
+    }
+    let (course, diagnostics) = match Course::check(path) {
+        Ok(checked) => checked,
+        Err(why) => return vec![(name.to_owned(), Err(why))],
+    };
+    let file = if is_course_file(path) { path.to_owned() } else { path.join(COURSE_FILE) };
+    let lessons = course.iter().flat_map(|course| &course.lessons).map(|lesson| check_lesson(&lesson.source));
+    std::iter::once((file.display().to_string(), Ok(diagnostics))).chain(lessons).collect()
 }
 
 /// Prints why a file can't be played, in the same format as `check`.

@@ -19,6 +19,9 @@ pub async fn run(common: &GlobalOptions, lessons: &[String], length: Option<Dura
         let why = "--record names one file, and a class has many labs: omit it, each lab is recorded anyway";
         bail!(UsageError(why.to_owned()));
     }
+    let course = common.open_course()?;
+    let named = lessons.iter().map(|name| course.resolve(name)).collect::<Result<Vec<_>, _>>()?;
+    let lessons = if named.is_empty() { course.class } else { named };
     // Reject an unreadable lesson now rather than in the middle of the class.
     let load = |name: &str| scenario::load_with(name, scenario::Edition::default(), common.consent());
     let minutes = |name: &String| Ok((name.clone(), load(name)?.minutes.unwrap_or(DEFAULT_MINUTES).into()));

@@ -11,20 +11,27 @@ use crate::app::headless::RunMode;
 use crate::app::page::{self, html};
 use crate::app::{LabSpec, open_and_run_lab, print, recorder};
 use crate::cli::{GlobalOptions, exit};
-use crate::model::basics::text::capitalize;
 use crate::model::lessons::script::Script;
-use crate::report::markup::Markup;
-use crate::scenario::{self, SHIPPED, Scenario};
+use crate::report::markup::text_direction;
+use crate::scenario::course::Course;
+use crate::scenario::{self, Scenario};
+use index::{IndexEntry, relative_url};
+
+mod index;
 
 /// Writes the pages. A lesson that fails gets none, and the exit code says so.
 pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: Option<&Path>) -> Result<u8> {
-    let all = || SHIPPED.iter().map(|(name, _)| *name).collect();
-    let names: Vec<&str> = if lessons.is_empty() { all() } else { lessons.iter().map(String::as_str).collect() };
-    let load = |name: &&str| scenario::load_with(name, scenario::Edition::default(), common.consent());
+    let course = common.open_course()?;
+    let mut names = lessons.iter().map(|name| course.resolve(name)).collect::<Result<Vec<_>, _>>()?;
+    if names.is_empty() {
+        names.extend(course.lessons.iter().map(|lesson| lesson.source.clone()));
+    }
+    let load = |name: &String| scenario::load_with(name, scenario::Edition::default(), common.consent());
     let lessons = names.iter().map(load).collect::<Result<Vec<_>, _>>()?;
+    let course_files = course.read_for_listing()?;
     fs::create_dir_all(dir).wrap_err_with(|| format!("can't create {}", dir.display()))?;
     let (mut written, mut worst) = (Vec::<Scenario>::new(), exit::OK);
-    for (name, lesson) in names.into_iter().zip(lessons) {
+    for (name, lesson) in names.iter().zip(lessons) {
         let recording = from.unwrap_or(dir).join(recording_file_name(&lesson.script));
         let code = if from.is_some() { exit::OK } else { record_lesson_if_outdated(common, name, &recording).await? };
         match replay::from_file(&recording, true) {
@@ -42,24 +49,22 @@ pub async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], from: O
             }
         }
     }
-    let stems: Vec<String> = written.iter().map(|lesson| lesson.script.file_stem().to_owned()).collect();
+    let is_written = |name: &str| written.iter().any(|lesson| lesson.script.file_stem() == name);
     // Pages of earlier runs stay in the index.
-    let has_page = |name: &str| stems.iter().any(|stem| stem == name) || dir.join(format!("{name}.html")).exists();
-    let paged = SHIPPED.iter().filter(|(name, _)| has_page(name));
-    let mut listed = paged.map(|(name, _)| scenario::load(name)).collect::<Result<Vec<_>, _>>()?;
-    for own in written {
-        match listed.iter_mut().find(|shipped| shipped.script.file_stem() == own.script.file_stem()) {
-            Some(shipped) => *shipped = own,
-            None => listed.push(own),
+    let has_page = |name: &str| is_written(name) || dir.join(format!("{name}.html")).exists();
+    let paged = course.lessons.iter().zip(&course_files).filter(|(lesson, _)| has_page(&lesson.name));
+    let mut listed: Vec<IndexEntry> = paged.map(|(lesson, file)| IndexEntry { lesson: Some(lesson), file }).collect();
+    for file in &written {
+        match listed.iter_mut().find(|entry| entry.file.script.file_stem() == file.script.file_stem()) {
+            Some(entry) => entry.file = file,
+            None => listed.push(IndexEntry { lesson: None, file }),
         }
     }
     // Only now is it known which page follows which.
-    for (at, lesson) in listed.iter().enumerate() {
-        if stems.iter().any(|stem| stem == lesson.script.file_stem()) {
-            write_lesson_page(common, dir, &lesson.script, listed.get(at + 1).map(|next| &next.script))?;
-        }
+    for (at, entry) in listed.iter().enumerate().filter(|(_, entry)| is_written(entry.file.script.file_stem())) {
+        write_lesson_page(common, dir, &course, entry, listed.get(at + 1))?;
     }
-    write_file(common, &dir.join("index.html"), &render_index_page(&listed))?;
+    write_file(common, &dir.join("index.html"), &index::render(&course, &listed))?;
     Ok(worst)
 }
 
@@ -97,48 +102,23 @@ fn copy_recording(dir: &Path, script: &Script, recorded: &Recording) -> Result<(
     copied.wrap_err_with(|| format!("can't write {}", recording.display()))
 }
 
-fn write_lesson_page(common: &GlobalOptions, dir: &Path, script: &Script, next: Option<&Script>) -> Result<()> {
+fn write_lesson_page(
+    common: &GlobalOptions,
+    dir: &Path,
+    course: &Course,
+    entry: &IndexEntry<'_>,
+    next: Option<&IndexEntry<'_>>,
+) -> Result<()> {
+    let script = &entry.file.script;
     let recorded = replay::from_file(&dir.join(recording_file_name(script)), true)?;
-    let host =
-        page::Host::Course { next: next.map(|next| (format!("./{}.html", next.file_stem()), next.title.as_str())) };
+    let host = page::Host::Course { next: next.map(|next| (next.url(), next.file.script.title.as_str())) };
     let (mut body, _) =
         page::render_player_fragment(&recorded.index, &recorded.bytes, page::SIZE, page::SHADES, &host)?;
-    body.open("nav", &[]).text_element("a", &[("href", &"index.html")], "All lessons");
-    body.open("span", &[]).inline_markdown(&play_instructions(script)).close();
-    body.text_element("a", &[("href", &format!("./{}", recording_file_name(script)))], "Recording").close();
-    write_file(
-        common,
-        &dir.join(format!("{}.html", script.file_stem())),
-        &html::page(&script.title, &script.summary, body),
-    )
-}
-
-fn play_instructions(script: &Script) -> String {
-    let is_shipped = SHIPPED.iter().any(|(name, _)| *name == script.name);
-    let name = if is_shipped { script.name[..2].to_owned() } else { format!("{}.toml", script.file_stem()) };
-    format!("Play it on real servers: `replab play {name}`")
-}
-
-fn render_index_page(lessons: &[Scenario]) -> String {
-    let mut body = Markup::default();
-    body.open("main", &[("class", &"course")]);
-    for part in lessons.chunk_by(|a, b| a.level == b.level) {
-        body.text_element("h2", &[], &capitalize(&part[0].level)).open("ul", &[]);
-        for Scenario { script, minutes, .. } in part {
-            let minutes = minutes.map_or(String::new(), |minutes| format!("{minutes} minutes. "));
-            body.open("li", &[]).text_element(
-                "a",
-                &[("href", &format!("./{}.html", script.file_stem()))],
-                &script.title,
-            );
-            body.inline_markdown(&script.summary)
-                .open("small", &[])
-                .text(&minutes)
-                .inline_markdown(&play_instructions(script))
-                .close()
-                .close();
-        }
-        body.close();
-    }
-    html::page("replab: the course", "Replication in PostgreSQL. Each lesson was recorded on real servers.", body)
+    body.open("nav", &[]).open("a", &[("href", &"index.html")]).text("All lessons: ");
+    body.text_element("span", &[("dir", &text_direction(&course.title))], &course.title).close();
+    body.open("span", &[]);
+    entry.write_play_instructions(&mut body, course);
+    body.close().text_element("a", &[("href", &relative_url(&recording_file_name(script)))], "Recording").close();
+    let page = html::page_in_language(&course.language, &script.title, &script.summary, body);
+    write_file(common, &dir.join(format!("{}.html", script.file_stem())), &page)
 }

@@ -5,7 +5,6 @@ use serde::Serialize;
 use tokio_util::task::TaskTracker;
 
 use super::clean::{filter_orphaned, find_leftovers};
-use super::list::parse_shipped_lessons;
 use crate::app::print::{print, print_json};
 use crate::app::setup::{
     LocalPrograms, Requirements, RuntimeNeeds, VersionGap, aborted_check_error, capacity, docker_runtime,
@@ -18,6 +17,7 @@ use crate::runtime::docker::{self, Engine, Image};
 use crate::runtime::process::fetch::missing_time_zones_warning;
 use crate::runtime::{Dirs, Leftover, Provision as _, RuntimeError, free_bytes, owner, versions};
 use crate::scenario::Scenario;
+use crate::scenario::course::BUILT_IN;
 
 #[derive(Debug, Serialize)]
 struct DoctorCheck {
@@ -70,7 +70,7 @@ async fn check_all(common: &GlobalOptions, probes: &TaskTracker) -> Result<u8> {
     }
     let dirs = paths::xdg_base_dirs()?;
     checks.extend(run_programs_checks(&required, &dirs));
-    let lessons = parse_shipped_lessons()?;
+    let lessons = BUILT_IN.read_for_listing()?;
     if let Some(gap) = VersionGap::find(common, engine.as_ref().ok(), &lessons).await {
         let found = format!("{}: {}", gap.summary(&lessons), gap.numbers_by_version(&lessons));
         checks.push(DoctorCheck::failed("lessons", found, Some(gap.hint)));

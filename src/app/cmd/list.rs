@@ -8,16 +8,13 @@ use crate::app::print::{print, print_json, print_message};
 use crate::app::setup::VersionGap;
 use crate::app::{paths, progress, recorder};
 use crate::cli::{GlobalOptions, exit};
-use crate::model::basics::text::{capitalize, escape_keeping_newlines};
+use crate::model::basics::text::escape_keeping_newlines;
 use crate::model::lab::journal::Tone;
 use crate::model::lessons::script::Script;
 use crate::recording::{Header, shipped};
-use crate::scenario::{self, Diagnostics, Scenario};
-use crate::ui::start_menu::{MenuEntry, MenuTarget, StartMenu};
-
-pub(super) fn parse_shipped_lessons() -> Result<Vec<Scenario>, Diagnostics> {
-    scenario::SHIPPED.iter().map(|(name, text)| scenario::parse(name, text)).collect()
-}
+use crate::scenario::course::CourseLesson;
+use crate::scenario::{self, Scenario};
+use crate::ui::start_menu::{CORE_MARK, MenuEntry, MenuTarget, StartMenu};
 
 /// The lessons whose recordings ship with replab, by name.
 fn recorded_lessons() -> impl Iterator<Item = (&'static str, Script)> {
@@ -62,68 +59,106 @@ pub fn list_recordings(common: &GlobalOptions) -> Result<u8> {
     Ok(exit::OK)
 }
 
-/// `replab list`: the lessons, which of them were completed, and which need a newer PostgreSQL.
+/// `replab list`: the course's lessons, which of them were completed, and which need a newer PostgreSQL.
 pub async fn list_lessons(common: &GlobalOptions, only_progress: bool) -> Result<u8> {
-    let lessons = parse_shipped_lessons()?;
-    let (saved, warning) = progress::saved_progress_and_warning();
+    let course = common.open_course()?;
+    let files = course.read_for_listing()?;
+    let lessons: Vec<(&CourseLesson, &Scenario)> = course.lessons.iter().zip(&files).collect();
+    let (saved, warning) = progress::saved_progress_and_warning(&course);
     if let Some(warning) = warning {
         print_message(&warning)?;
     }
-    let done = |l: &Scenario| saved.lessons.get(&l.script.name);
-    let is_recorded = |l: &Scenario| shipped::find_shipped_recording(&l.script.name).is_some();
-    let gap = if only_progress && !common.json { None } else { VersionGap::connect_and_find(common, &lessons).await };
-    let missing_major = |l: &Scenario| gap.as_ref()?.missing_major(l);
+    let gap = if only_progress && !common.json { None } else { VersionGap::connect_and_find(common, &files).await };
+    let missing_major = |file: &Scenario| gap.as_ref()?.missing_major(file);
     if common.json {
-        let row = |l: &Scenario| {
+        let row = |&(lesson, file): &(&CourseLesson, &Scenario)| {
             json!({
-                "name": l.script.name, "title": l.script.title, "summary": l.script.summary, "level": l.level,
-                "minutes": l.minutes, "progress": done(l), "recorded": is_recorded(l),
-                "missing_postgres": missing_major(l),
+                "name": lesson.name, "title": file.script.title, "summary": file.script.summary, "level": file.level,
+                "minutes": file.minutes, "progress": saved.of(lesson), "recorded": recording_number(lesson).is_some(),
+                "missing_postgres": missing_major(file), "number": lesson.number, "part": lesson.part, "core": lesson.is_core,
             })
         };
-        print_json(&lessons.iter().map(row).collect::<Vec<_>>())?;
-    } else if only_progress {
-        let row = |l: &Scenario| Some(format!("{}  {}: {}\n", &l.script.name[..2], l.script.title, done(l)?.summary()));
-        let rows: Vec<String> = lessons.iter().filter_map(row).collect();
-        print(&format!("{}{} of {} lessons played\n", rows.concat(), rows.len(), lessons.len()))?;
-    } else {
-        let row = |l: &Scenario| {
-            let number = &l.script.name[..2];
-            let done = done(l).map_or(String::new(), |lesson| format!("  ✔ {}", lesson.summary()));
-            let recorded = if is_recorded(l) { format!("  [recorded: replab replay {number}]") } else { String::new() };
-            let minutes = l.minutes.map_or(String::new(), |n| format!(", {n} min"));
-            let needs = missing_major(l).map_or(String::new(), |major| format!("  [needs PostgreSQL {major}]"));
-            format!("{number}  {}{minutes}{done}{needs}{recorded}\n    {}\n", l.script.title, l.script.summary)
+        return print_json(&lessons.iter().map(row).collect::<Vec<_>>()).map(|()| exit::OK);
+    }
+    let mut text = String::new();
+    if only_progress {
+        let row = |&(lesson, file): &(&CourseLesson, &Scenario)| {
+            Some(format!("{:02}  {}: {}\n", lesson.number, file.script.title, saved.of(lesson)?.summary()))
         };
-        for part in lessons.chunk_by(|a, b| a.level == b.level) {
-            print(&format!("{}\n{}\n", part[0].level, part.iter().map(row).collect::<String>()))?;
+        let rows: Vec<String> = lessons.iter().filter_map(row).collect();
+        text += &format!("{}{} of {} lessons played\n", rows.concat(), rows.len(), lessons.len());
+    } else {
+        let row = |&(lesson, file): &(&CourseLesson, &Scenario)| {
+            let Script { title, summary, .. } = &file.script;
+            let minutes = file.minutes.map_or(String::new(), |n| format!(", {n} min"));
+            let remarks = [
+                saved.of(lesson).map(|completion| format!("  ✔ {}", completion.summary())),
+                missing_major(file).map(|major| format!("  [needs PostgreSQL {major}]")),
+                recording_number(lesson).map(|number| format!("  [recorded: replab replay {number}]")),
+                lesson.is_core.then(|| format!("  {CORE_MARK} core")),
+            ];
+            let remarks: String = remarks.into_iter().flatten().collect();
+            format!("{:02}  {title}{minutes}{remarks}\n    {summary}\n", lesson.number)
+        };
+        text += &format!("{}\n\n", course.title);
+        for part in lessons.chunk_by(|a, b| a.0.part == b.0.part) {
+            text += &format!("{}\n{}\n", part[0].0.part, part.iter().map(row).collect::<String>());
+        }
+        let core: Vec<String> =
+            course.lessons.iter().filter(|l| l.is_core).map(|l| format!("{:02}", l.number)).collect();
+        if !core.is_empty() {
+            text += &format!("{CORE_MARK} The core path, to play first: {}\n", core.join(", "));
         }
         if let Some(gap) = &gap {
-            print(&format!("{}: {}\n", gap.summary(&lessons), gap.hint))?;
+            text += &format!("{}: {}\n", gap.summary(&files), gap.hint);
         }
     }
+    print(&escape_keeping_newlines(&text))?;
     Ok(exit::OK)
+}
+
+/// The number by which `replab replay` finds a built-in lesson's shipped recording.
+fn recording_number(lesson: &CourseLesson) -> Option<&'static str> {
+    shipped::SHIPPED.iter().find(|(name, _)| *name == lesson.source).map(|&(name, _)| &name[..2])
 }
 
 fn menu_entry(target: MenuTarget, group: &str, title: String, line: String) -> MenuEntry {
     let group = group.to_owned();
-    MenuEntry { target, group, number: None, title, line, minutes: None, done: false, missing_major: None }
+    MenuEntry {
+        target,
+        group,
+        number: None,
+        title,
+        line,
+        minutes: None,
+        done: false,
+        is_core: false,
+        missing_major: None,
+    }
 }
 
 /// A lesson whose PostgreSQL version can't be had says so, and opens its recording if it has one.
-fn lesson_entry(lesson: &Scenario, gap: Option<&VersionGap>) -> MenuEntry {
-    let Script { name, title, summary, .. } = &lesson.script;
-    let (mut target, mut line) = (MenuTarget::Lesson(name.clone()), summary.clone());
-    let missing_major = gap.and_then(|gap| gap.missing_major(lesson));
+fn lesson_entry(lesson: &CourseLesson, file: &Scenario, gap: Option<&VersionGap>) -> MenuEntry {
+    let (mut target, mut line) = (MenuTarget::Lesson(lesson.source.clone()), file.script.summary.clone());
+    let missing_major = gap.and_then(|gap| gap.missing_major(file));
     if let Some(major) = missing_major {
         line += &format!(" Needs PostgreSQL {major} or newer.");
-        if shipped::find_shipped_recording(name).is_some() {
-            target = MenuTarget::Recording(name.clone());
+        if recording_number(lesson).is_some() {
+            target = MenuTarget::Recording(lesson.source.clone());
             line += " Enter shows its recording.";
         }
     }
-    let entry = menu_entry(target, &capitalize(&lesson.level), title.clone(), line);
-    MenuEntry { number: name[..2].parse().ok(), minutes: lesson.minutes, missing_major, ..entry }
+    let entry = menu_entry(target, &lesson.part, file.script.title.clone(), line);
+    MenuEntry { number: Some(lesson.number), minutes: file.minutes, is_core: lesson.is_core, missing_major, ..entry }
+}
+
+/// A lesson's entry in the group of the core path, which stands before the parts.
+fn core_path_entry(entry: &MenuEntry) -> MenuEntry {
+    let target = match &entry.target {
+        MenuTarget::Lesson(source) => MenuTarget::CoreLesson(source.clone()),
+        other => other.clone(),
+    };
+    MenuEntry { target, group: format!("{CORE_MARK} Core path"), ..entry.clone() }
 }
 
 fn user_recording_entries() -> impl Iterator<Item = MenuEntry> {
@@ -152,16 +187,18 @@ pub fn recordings_menu() -> StartMenu {
 
 /// The start menu: sandbox, course, leftovers and recordings, which come first if no lab can run. `news`: the result of the previous selection.
 pub async fn build_start_menu(common: &GlobalOptions, notices: Vec<(Tone, String)>) -> Result<StartMenu> {
-    let lessons = parse_shipped_lessons()?;
+    let course = common.open_course()?;
+    let lessons = course.read_for_listing()?;
     let (forecast, gap, leftovers) = doctor::survey_machine(common, &lessons).await?;
     let group = if forecast.usable { "" } else { "With Docker or PostgreSQL" };
     let line = "A primary and two standbys, to watch, change and break as you like.";
     let mut entries = vec![menu_entry(MenuTarget::Sandbox, group, "Sandbox".to_owned(), line.to_owned())];
-    let (saved, warning) = progress::saved_progress_and_warning();
-    for lesson in &lessons {
-        let done = saved.lessons.contains_key(&lesson.script.name);
-        entries.push(MenuEntry { done, ..lesson_entry(lesson, gap.as_ref()) });
-    }
+    let (saved, warning) = progress::saved_progress_and_warning(&course);
+    let entry =
+        |(lesson, file)| MenuEntry { done: saved.of(lesson).is_some(), ..lesson_entry(lesson, file, gap.as_ref()) };
+    let by_part: Vec<MenuEntry> = course.lessons.iter().zip(&lessons).map(entry).collect();
+    entries.extend(by_part.iter().filter(|entry| entry.is_core).map(core_path_entry));
+    entries.extend(by_part);
     let recordings = user_recording_entries().chain(shipped_recording_entries());
     if forecast.usable {
         entries.splice(..0, first_unplayed_lesson(&entries));
@@ -181,12 +218,13 @@ pub async fn build_start_menu(common: &GlobalOptions, notices: Vec<(Tone, String
     let gap = gap.map(|gap| format!("{}: {}", gap.summary(&lessons), gap.hint));
     let warnings = problems.chain(gap).chain(warning).map(|text| (Tone::Warn, text));
     let notes = if notices.is_empty() { warnings.collect() } else { notices };
-    Ok(StartMenu { entries, notes, machine: forecast.machine, ..StartMenu::default() })
+    let course = course.dir.is_some().then_some(course.title);
+    Ok(StartMenu { course, entries, notes, machine: forecast.machine, ..StartMenu::default() })
 }
 
-/// The first lesson that was not played yet and can be, as the first entry.
+/// The first lesson that was not played yet and can be, as the first entry. Those of the core path come first.
 fn first_unplayed_lesson(entries: &[MenuEntry]) -> Option<MenuEntry> {
-    let mut lessons = entries.iter().filter(|entry| matches!(entry.target, MenuTarget::Lesson(_)));
+    let mut lessons = entries.iter().filter(|entry| entry.target.is_lesson());
     let next = lessons.find(|entry| !entry.done && entry.missing_major.is_none())?;
     let title = format!("Lesson {}: {}", next.number.unwrap_or_default(), next.title);
     Some(MenuEntry { group: String::new(), number: None, title, ..next.clone() })

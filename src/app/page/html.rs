@@ -3,7 +3,8 @@
 use crate::app::page::capture::PausePoint;
 use crate::app::page::{Host, describe_next_shipped_lesson};
 use crate::model::lessons::script::{QuizQuestion, Script, Step};
-use crate::report::markup::Markup;
+use crate::report::markup::{Markup, text_direction};
+use crate::scenario::course::Language;
 use crate::ui::lesson::words::{ExecutedSql, LessonText};
 
 pub(in crate::app) const STYLE: &str = include_str!("style.css");
@@ -14,17 +15,18 @@ const LIVE: &str = include_str!("live.js");
 
 /// A complete page with `body` below its heading.
 pub(in crate::app) fn page(title: &str, summary: &str, body: Markup) -> String {
+    page_in_language(&Language::default(), title, summary, body)
+}
+
+/// Like [`page`], laid out in the direction of the language.
+pub(in crate::app) fn page_in_language(language: &Language, title: &str, summary: &str, body: Markup) -> String {
     let mut page = Markup::with_prologue("<!DOCTYPE html>\n");
-    page.open("html", &[("lang", &"en")]).open("head", &[]).empty_element("meta", &[("charset", &"utf-8")]);
+    page.open("html", &[("lang", language), ("dir", &if language.is_right_to_left() { "rtl" } else { "ltr" })]);
+    page.open("head", &[]).empty_element("meta", &[("charset", &"utf-8")]);
     page.empty_element("meta", &[("name", &"viewport"), ("content", &"width=device-width, initial-scale=1")]);
     page.text_element("title", &[], title).open("style", &[]).raw(STYLE).close().close();
-    page.open("body", &[])
-        .open("header", &[])
-        .text_element("h1", &[], title)
-        .open("p", &[])
-        .inline_markdown(summary)
-        .close()
-        .close();
+    page.open("body", &[]).open("header", &[]).text_element("h1", &[("dir", &text_direction(title))], title);
+    page.open("p", &[("dir", &text_direction(summary))]).inline_markdown(summary).close().close();
     page.append(body);
     page.finish()
 }
@@ -50,7 +52,7 @@ pub(super) fn recording_player_markup(
             texts
                 .open("p", &[])
                 .text("Next lesson: ")
-                .text_element("a", &[("id", &"onward"), ("href", file)], title)
+                .text_element("a", &[("id", &"onward"), ("href", file), ("dir", &text_direction(title))], title)
                 .close();
         }
         (Host::File, Some(sentence)) => {
@@ -121,7 +123,7 @@ fn write_time_controls(page: &mut Markup) {
 /// The text of a step. Only the reveal marks the correct choice, because viewers receive the question earlier.
 pub(in crate::app) fn text(step: usize, words: &LessonText) -> Markup {
     let mut page = Markup::default();
-    page.open("article", &[("data-step", &step), ("data-kind", &words.kind)]);
+    page.open("article", &[("data-step", &step), ("data-kind", &words.kind), ("dir", &text_direction(&words.text))]);
     if let Some((question, right)) = words.answers {
         page.text_element("p", &[("class", &"verdict"), ("data-of", &question), ("data-right", &right)], "");
     }

@@ -65,7 +65,7 @@ impl VersionGap {
         let majors: BTreeSet<u32> = lessons.iter().filter_map(|lesson| self.missing_major(lesson)).collect();
         let part = |major: u32| {
             let needing = lessons.iter().filter(|lesson| self.missing_major(lesson) == Some(major));
-            let numbers: Vec<&str> = needing.filter_map(|lesson| lesson.script.name.split('-').next()).collect();
+            let numbers: Vec<&str> = needing.filter_map(|lesson| lesson.script.file_stem().split('-').next()).collect();
             format!("version {major} for {}", numbers.join(", "))
         };
         majors.into_iter().map(part).collect::<Vec<_>>().join("; ")

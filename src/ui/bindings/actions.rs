@@ -207,7 +207,7 @@ pub fn next_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     if !script.is_over() && view.class.is_none() {
         return Err("the lesson is not over yet; C shows what comes".to_owned());
     }
-    let next = view.next_lesson_name(script).ok_or("this was the last lesson")?;
+    let next = view.next_lesson_name(script)?;
     if !script.is_over() {
         // A class that is running late may skip the rest.
         view.windows.push(Box::new(ConfirmWindow { question: Confirmation::Next(next), choice: 0 }));

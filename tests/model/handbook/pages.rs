@@ -2,26 +2,35 @@
 
 use std::fmt::Write as _;
 
-use replab::model::basics::text::capitalize;
 use replab::model::lessons::script::{LessonQuery, QuizQuestion, Script, Step, StepKind};
 use replab::scenario::Scenario;
+use replab::scenario::course::{BUILT_IN, CourseLesson};
 use replab::scenario::recipes::SHIPPED_RECIPES;
 
 /// The list of all pages.
 pub fn contents(lessons: &[Scenario]) -> String {
     let mut text = "# The course\n\nEvery lesson as it appears on the screen, for preparing a class or for reference. `replab play NUMBER` plays one on real \
                     servers. [A class of 90 minutes](../class.md) says what to play when. [The pages for browsers](../pages.md) also have the animations.\n\nThe pages from 41 on reveal the cause and a solution: \
-                    play these exercises first. There are no lessons 35 to 40.\n"
+                    play these exercises first.\n\n## Core path\n\nIf replication is new to you, start with these lessons. They are marked ◆ below.\n\n"
         .to_owned();
-    for part in lessons.chunk_by(|a, b| a.level == b.level) {
-        let _ = writeln!(text, "\n## {}\n\n| | | min |\n|---|---|---|", capitalize(&part[0].level));
+    for (n, lesson) in (1..).zip(lessons.iter().filter(|lesson| position(lesson).is_core)) {
+        let Script { name, title, .. } = &lesson.script;
+        let _ = writeln!(text, "{n}. [{} {title}]({name}.md)", &name[..2]);
+    }
+    for part in lessons.chunk_by(|a, b| position(a).part == position(b).part) {
+        let _ = writeln!(text, "\n## {}\n\n| | | min |\n|---|---|---|", position(&part[0]).part);
         for lesson in part {
             let Script { name, title, summary, .. } = &lesson.script;
             let minutes = lesson.minutes.map_or(String::new(), |n| n.to_string());
-            let _ = writeln!(text, "| {} | [{title}]({name}.md): {summary} | {minutes} |", &name[..2]);
+            let mark = if position(lesson).is_core { "◆ " } else { "" };
+            let _ = writeln!(text, "| {} | {mark}[{title}]({name}.md): {summary} | {minutes} |", &name[..2]);
         }
     }
     text
+}
+
+fn position(lesson: &Scenario) -> &'static CourseLesson {
+    BUILT_IN.lesson_of(&lesson.script.name).unwrap()
 }
 
 /// All recipes, each with the lessons that end with it.
@@ -55,7 +64,7 @@ pub fn page(lesson: &Scenario) -> String {
         "# {number} {}\n\n{}\n\n{}{minutes}. On the screen: `replab play {number}`\n",
         script.title,
         script.summary,
-        capitalize(&lesson.level)
+        position(lesson).part
     );
     let mut solution_steps = 0;
     for step in &script.steps {

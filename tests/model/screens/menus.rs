@@ -128,9 +128,11 @@ fn menu() -> StartMenu {
         line: line.into(),
         minutes: number.map(|n| n + 5),
         done: number == Some(1),
+        is_core: number == Some(1),
         missing_major: None,
     };
     StartMenu {
+        course: None,
         entries: vec![
             entry(
                 MenuTarget::Sandbox,

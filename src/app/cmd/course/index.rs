@@ -1,0 +1,102 @@
+//! The first page of a course: the core path, and the lessons by part.
+
+use crate::app::page::html;
+use crate::model::basics::text::capitalize;
+use crate::report::markup::{Markup, text_direction};
+use crate::scenario::Scenario;
+use crate::scenario::course::{Course, CourseLesson};
+use crate::ui::start_menu::CORE_MARK;
+
+/// A lesson that has a page.
+pub(super) struct IndexEntry<'a> {
+    /// None for a file that the command line added to the course.
+    pub lesson: Option<&'a CourseLesson>,
+    pub file: &'a Scenario,
+}
+
+impl IndexEntry<'_> {
+    /// The address of its page.
+    pub(super) fn url(&self) -> String {
+        relative_url(&format!("{}.html", self.file.script.file_stem()))
+    }
+
+    fn part(&self) -> String {
+        self.lesson.map_or_else(|| capitalize(&self.file.level), |lesson| lesson.part.clone())
+    }
+
+    fn is_core(&self) -> bool {
+        self.lesson.is_some_and(|lesson| lesson.is_core)
+    }
+
+    /// A page is published, so it names no path of the teacher's machine.
+    pub(super) fn write_play_instructions(&self, page: &mut Markup, course: &Course) {
+        let script = &self.file.script;
+        let arguments = match (course.lesson_of(&script.name), &course.dir) {
+            (Some(lesson), None) => format!("{:02}", lesson.number),
+            (Some(lesson), Some(dir)) => {
+                let folder = dir.canonicalize().unwrap_or_default();
+                let folder = folder.file_name().and_then(|name| name.to_str()).unwrap_or("FOLDER");
+                format!("{:02} --course {}", lesson.number, shell_word(folder))
+            }
+            (None, _) => shell_word(&format!("{}.toml", script.file_stem())),
+        };
+        page.text("Play it on real servers: ").text_element("code", &[], &format!("replab play {arguments}"));
+    }
+
+    /// Opens its list item, with its number and title as a link.
+    fn open_item(&self, page: &mut Markup) {
+        let script = &self.file.script;
+        page.open("li", &[("dir", &text_direction(&format!("{} {}", script.title, script.summary)))]);
+        page.open("a", &[("href", &self.url())]);
+        if let Some(lesson) = self.lesson {
+            page.text_element("bdi", &[("class", &"number")], &format!("{:02}", lesson.number));
+        }
+        page.text(&script.title).close();
+    }
+}
+
+/// The address of a file next to the page.
+pub(super) fn relative_url(file_name: &str) -> String {
+    let encode = |byte: u8| match byte {
+        b'-' | b'.' | b'_' | b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' => char::from(byte).to_string(),
+        _ => format!("%{byte:02X}"),
+    };
+    format!("./{}", file_name.bytes().map(encode).collect::<String>())
+}
+
+/// A text as one argument of a shell command.
+fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|c| c.is_alphanumeric() || "-._".contains(c));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+pub(super) fn render(course: &Course, entries: &[IndexEntry<'_>]) -> String {
+    let mut body = Markup::default();
+    body.open("main", &[("class", &"course")]);
+    let core: Vec<&IndexEntry> = entries.iter().filter(|entry| entry.is_core()).collect();
+    if !core.is_empty() && core.len() < entries.len() {
+        body.text_element("h2", &[], &format!("{CORE_MARK} Core path")).open("ul", &[("class", &"path")]);
+        for entry in core {
+            entry.open_item(&mut body);
+            body.close();
+        }
+        body.close();
+    }
+    for part in entries.chunk_by(|a, b| a.part() == b.part()) {
+        let title = part[0].part();
+        body.text_element("h2", &[("dir", &text_direction(&title))], &title).open("ul", &[("class", &"part")]);
+        for entry in part {
+            entry.open_item(&mut body);
+            body.inline_markdown(&entry.file.script.summary).open("small", &[]);
+            if entry.is_core() {
+                body.text_element("span", &[("class", &"core")], &format!("{CORE_MARK} Core path."));
+            }
+            body.text(&entry.file.minutes.map_or(String::new(), |minutes| format!("{minutes} minutes. ")));
+            entry.write_play_instructions(&mut body, course);
+            body.close().close();
+        }
+        body.close();
+    }
+    body.text_element("small", &[], "Each lesson was recorded on real servers by replab.");
+    html::page_in_language(&course.language, &course.title, &course.summary, body)
+}

@@ -1,0 +1,55 @@
+//! `replab new`: writes a lesson, or a course's file, to start from.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write as _};
+use std::path::Path;
+
+use color_eyre::eyre::{Result, bail};
+use serde_json::json;
+
+use crate::app::print::print;
+use crate::cli::{GlobalOptions, UsageError, exit};
+use crate::model::escape_control_chars;
+use crate::scenario::course::{is_course_file, lesson_files_in};
+
+const LESSON: &str = include_str!("../../../assets/new-lesson.toml");
+const COURSE: &str = include_str!("../../../assets/new-course.toml");
+
+/// Writes the file, and its folder if necessary. A file that exists is a usage error.
+pub fn run(common: &GlobalOptions, file: &Path) -> Result<u8> {
+    let name = escape_control_chars(&file.display().to_string());
+    if file.extension().is_none_or(|extension| extension != "toml") {
+        bail!(UsageError(format!("{name}: name a file that ends in .toml: a lesson, or FOLDER/course.toml")));
+    }
+    let dir = file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let (text, next) = if is_course_file(file) {
+        (course_text(dir)?, format!("replab --course {}", escape_control_chars(&dir.display().to_string())))
+    } else {
+        (LESSON.to_owned(), format!("replab play {name}"))
+    };
+    fs::create_dir_all(dir).map_err(|why| UsageError(format!("can't create the folder of {name}: {why}")))?;
+    write_new_file(file, &text).map_err(|why| match why.kind() {
+        ErrorKind::AlreadyExists => UsageError(format!("{name} already exists: choose another name")),
+        _ => UsageError(format!("can't write {name}: {why}")),
+    })?;
+    if !common.quiet {
+        print(&format!("Wrote {name}. Edit it, or try it: {next}\n"))?;
+    }
+    Ok(exit::OK)
+}
+
+/// A course with the lessons that its folder has.
+fn course_text(dir: &Path) -> Result<String, UsageError> {
+    // TOML reads a JSON string as the same text.
+    let lessons: String = lesson_files_in(dir).iter().map(|name| format!("    {},\n", json!(name))).collect();
+    if lessons.is_empty() {
+        let lesson = dir.join("01-first.toml");
+        return Err(UsageError(format!("a course needs a lesson first: replab new {}", lesson.display())));
+    }
+    Ok(format!("{COURSE}lessons = [\n{lessons}]\n"))
+}
+
+fn write_new_file(path: &Path, text: &str) -> io::Result<()> {
+    let mut file = File::create_new(path)?;
+    file.write_all(text.as_bytes()).inspect_err(|_| drop(fs::remove_file(path)))
+}

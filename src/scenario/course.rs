@@ -1,0 +1,150 @@
+//! A course: lessons in parts, in an order, with a core path. The built-in course and a teacher's folder have the same file.
+
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+use crate::scenario::{self, Consent, Diagnostics, Edition, LoadError, Scenario};
+
+mod file;
+mod language;
+
+pub use language::Language;
+
+/// The name of the file that makes a folder a course.
+pub const COURSE_FILE: &str = "course.toml";
+
+/// The course that ships with the program.
+pub static BUILT_IN: LazyLock<Course> = LazyLock::new(|| {
+    let (course, diagnostics) = file::parse("assets/course.toml", include_str!("../../assets/course.toml"), None);
+    course.unwrap_or_else(|| unreachable!("the tests read this file: {diagnostics}"))
+});
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Course {
+    pub title: String,
+    /// A line of Markdown; may be empty.
+    pub summary: String,
+    pub language: Language,
+    /// Its folder, as the user named it; None for the built-in course.
+    pub dir: Option<PathBuf>,
+    /// In the course's order; never empty.
+    pub lessons: Vec<CourseLesson>,
+    /// The sources of the lessons that `replab class` plays by default; never empty.
+    pub class: Vec<String>,
+}
+
+/// A lesson's position in a course.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CourseLesson {
+    /// What [`scenario::load`] takes: the name of a built-in lesson, or a path.
+    pub source: String,
+    /// Its file name without `.toml`, unique in the course. Pages and the progress file use it.
+    pub name: String,
+    /// Unique in the course, and below 100.
+    pub number: u32,
+    /// The title of its part.
+    pub part: String,
+    /// Whether it is on the core path.
+    pub is_core: bool,
+}
+
+impl CourseLesson {
+    /// Whether `name` is its number, its file name, or that name without the number.
+    fn is_called(&self, name: &str) -> bool {
+        if let Ok(number) = name.parse::<u32>() {
+            return number == self.number;
+        }
+        let words = self.name.trim_start_matches(|c: char| c.is_ascii_digit()).strip_prefix('-');
+        name.strip_suffix(".toml").unwrap_or(name) == self.name || words == Some(name)
+    }
+}
+
+impl Course {
+    /// Reads the course in a folder; `path` is the folder or its [`COURSE_FILE`]. The lessons must exist, but are not read.
+    pub fn open(path: &Path) -> Result<Self, LoadError> {
+        let (course, diagnostics) = Self::check(path)?;
+        Ok(course.ok_or(diagnostics)?)
+    }
+
+    /// Like [`Self::open`], with the warnings. The course is None if its file has errors.
+    pub fn check(path: &Path) -> Result<(Option<Self>, Diagnostics), LoadError> {
+        let dir = if is_course_file(path) { path.parent().unwrap_or(path) } else { path };
+        let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
+        let file = dir.join(COURSE_FILE);
+        let unreadable = |why: String| LoadError::Unreadable { path: dir.display().to_string(), why };
+        if !dir.is_dir() {
+            return Err(unreadable(format!("there is no such folder; a course is a folder with a {COURSE_FILE}")));
+        }
+        if !file.exists() {
+            let file = file.display();
+            return Err(unreadable(format!("it has no {COURSE_FILE}; `replab new {file}` writes one")));
+        }
+        file::check_inside(dir, &file).map_err(|why| unreadable(format!("{COURSE_FILE} {why}")))?;
+        Ok(file::parse(&file.display().to_string(), &scenario::read(&file, "a course")?, Some(dir)))
+    }
+
+    /// The lesson with this number or name.
+    pub fn find(&self, name: &str) -> Option<&CourseLesson> {
+        self.lessons.iter().find(|lesson| lesson.is_called(name))
+    }
+
+    /// The lesson that is loaded from this source.
+    pub fn lesson_of(&self, source: &str) -> Option<&CourseLesson> {
+        self.lessons.iter().find(|lesson| lesson.source == source)
+    }
+
+    /// What [`scenario::load`] takes for a lesson that the user named. Fails for a number that an own course doesn't have.
+    pub fn resolve(&self, name: &str) -> Result<String, LoadError> {
+        let Some(dir) = &self.dir else { return Ok(name.to_owned()) };
+        match self.find(name) {
+            Some(lesson) => Ok(lesson.source.clone()),
+            None if name.parse::<u32>().is_ok() => {
+                Err(LoadError::NotInCourse { name: name.to_owned(), dir: dir.display().to_string() })
+            }
+            None => Ok(name.to_owned()),
+        }
+    }
+
+    /// The lesson after the one with this source: the next of the core path if `core_only`, else the next of all.
+    pub fn next_after(&self, source: &str, core_only: bool) -> Option<&CourseLesson> {
+        let mut later = self.lessons.iter().skip_while(|lesson| lesson.source != source).skip(1);
+        later.find(|lesson| lesson.is_core || !core_only)
+    }
+
+    /// The arguments of `replab` that play the lesson with this source.
+    pub fn play_arguments(&self, source: &str) -> String {
+        match (self.lesson_of(source), &self.dir) {
+            (Some(lesson), None) => format!("play {:02}", lesson.number),
+            (Some(lesson), Some(dir)) => format!("play {:02} --course {}", lesson.number, dir.display()),
+            (None, _) => format!("play {source}"),
+        }
+    }
+
+    /// Reads all lessons, in the course's order, to list them. Shell steps are no error here, so the result must not be played.
+    pub fn read_for_listing(&self) -> Result<Vec<Scenario>, LoadError> {
+        let read = |lesson: &CourseLesson| scenario::load_with(&lesson.source, Edition::default(), Consent::Given);
+        self.lessons.iter().map(read).collect()
+    }
+}
+
+/// Whether a path names a course's file, and not a lesson.
+pub fn is_course_file(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name == COURSE_FILE)
+}
+
+/// The names of the lesson files directly in a folder, sorted; none if it can't be read.
+pub fn lesson_files_in(dir: &Path) -> Vec<String> {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let is_lesson = |name: &String| has_toml_extension(name) && name != COURSE_FILE && !name.starts_with('.');
+    let mut names: Vec<String> = entries.filter_map(|e| e.file_name().into_string().ok()).filter(is_lesson).collect();
+    names.sort_by_cached_key(|name| (leading_number(name).unwrap_or(u32::MAX), name.clone()));
+    names
+}
+
+fn has_toml_extension(name: &str) -> bool {
+    Path::new(name).extension().is_some_and(|extension| extension == "toml")
+}
+
+fn leading_number(name: &str) -> Option<u32> {
+    name.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
+}

@@ -1,0 +1,176 @@
+//! Reads and validates a `course.toml`. The format: docs/own-course.md.
+
+use std::collections::BTreeSet;
+use std::path::{Component, Path};
+
+use super::{COURSE_FILE, Course, CourseLesson, has_toml_extension, leading_number, lesson_files_in};
+use crate::model::commands::closest_spelling;
+use crate::scenario::table::{SpannedText, TomlTable};
+use crate::scenario::tree::FileReader;
+use crate::scenario::{Diagnostics, SHIPPED, fields, matches_name, resolve_renamed_lesson};
+
+/// A lesson's number has two digits.
+const LESSONS_MAX: u32 = 99;
+
+/// The course, or None if there is an error. Without `dir` it can only list built-in lessons.
+pub(super) fn parse(name: &str, source: &str, dir: Option<&Path>) -> (Option<Course>, Diagnostics) {
+    let mut reader = FileReader::new(name, source);
+    let tree = reader.parse_and_check_toml(&fields::COURSE);
+    let course = tree.map(|tree| read_course(&mut reader, &TomlTable { source, fields: &tree, heading: 0..0 }, dir));
+    reader.finish(course)
+}
+
+fn read_course(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&Path>) -> Course {
+    let (mut lessons, entries): (Vec<_>, Vec<_>) = read_parts(reader, file, dir).into_iter().unzip();
+    if lessons.is_empty() && !reader.has_errors() {
+        reader.error(0..0, "a course needs a [[part]] with a `title` and `lessons`");
+    }
+    let numbers: BTreeSet<u32> = lessons.iter().map(|lesson| lesson.number).filter(|n| *n <= LESSONS_MAX).collect();
+    if numbers.len() < lessons.len() {
+        (1..).zip(&mut lessons).for_each(|(number, lesson)| lesson.number = number);
+    }
+    if let Some(dir) = dir.filter(|_| !reader.has_errors()) {
+        warn_of_unlisted_files(reader, dir, &lessons);
+    }
+    for at in read_selection(reader, file, "core", &lessons, &entries) {
+        lessons[at].is_core = true;
+    }
+    let class = read_selection(reader, file, "class", &lessons, &entries);
+    let mut class: Vec<&CourseLesson> = class.into_iter().map(|at| &lessons[at]).collect();
+    if class.is_empty() {
+        let has_core = lessons.iter().any(|lesson| lesson.is_core);
+        class.extend(lessons.iter().filter(|lesson| lesson.is_core || !has_core));
+    }
+    let class = class.into_iter().map(|lesson| lesson.source.clone()).collect();
+    let language = file.text("language").and_then(|tag| reader.parse(tag)).map(|(language, _)| language);
+    Course {
+        title: read_title(reader, file),
+        summary: file.text("summary").map_or(String::new(), |summary| summary.text),
+        language: language.unwrap_or_default(),
+        dir: dir.map(Path::to_owned),
+        lessons,
+        class,
+    }
+}
+
+fn read_title(reader: &mut FileReader<'_>, table: &TomlTable<'_>) -> String {
+    let Some(SpannedText { text, span }) = table.text("title") else { return String::new() };
+    let title = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    if title.is_empty() {
+        reader.error(span, "the title is empty");
+    }
+    title
+}
+
+/// The lessons of all parts, each with its entry in the file.
+fn read_parts(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&Path>) -> Vec<(CourseLesson, String)> {
+    let mut all: Vec<(CourseLesson, String)> = Vec::new();
+    let (mut titles, mut count) = (BTreeSet::new(), 0);
+    for table in file.tables("part") {
+        let part = read_title(reader, &table);
+        if !titles.insert(part.clone()) && !part.is_empty() {
+            reader.error(table.value_span("title").unwrap_or(0..0), "another part has this title");
+        }
+        if table.has("lessons") && table.texts("lessons").is_empty() {
+            reader.warning(table.heading.clone(), "this part has no lessons, and isn't shown");
+        }
+        for SpannedText { text: entry, span } in table.texts("lessons") {
+            count += 1;
+            if count > LESSONS_MAX {
+                reader.error(span, format!("a course has at most {LESSONS_MAX} lessons"));
+                return all;
+            }
+            let found = find_source(&entry, dir).and_then(|source| {
+                let name = source.rsplit('/').next().unwrap_or_default().trim_end_matches(".toml").to_owned();
+                check_name(&name, all.iter().map(|(lesson, _)| lesson))?;
+                let number = leading_number(&name).unwrap_or(u32::MAX);
+                Ok(CourseLesson { source, name, number, part: part.clone(), is_core: false })
+            });
+            match found {
+                Ok(lesson) => all.push((lesson, entry)),
+                Err(why) => reader.error(span, why),
+            }
+        }
+    }
+    all
+}
+
+/// A lesson's name is also that of its page, on file systems that may ignore case.
+fn check_name<'a>(name: &str, mut earlier: impl Iterator<Item = &'a CourseLesson>) -> Result<(), String> {
+    if name.eq_ignore_ascii_case("index") {
+        return Err("a lesson can't be called `index`, because the course's first page is: rename the file".to_owned());
+    }
+    match earlier.find(|other| other.name.to_lowercase() == name.to_lowercase()) {
+        Some(other) => Err(format!("the part \"{}\" already has a lesson called `{}`", other.part, other.name)),
+        None => Ok(()),
+    }
+}
+
+/// What `load` takes for an entry of `lessons`: a file in the folder if it ends in `.toml`, else a built-in lesson.
+fn find_source(entry: &str, dir: Option<&Path>) -> Result<String, String> {
+    let Some(dir) = dir.filter(|_| has_toml_extension(entry)) else {
+        if dir.is_some_and(|dir| dir.join(format!("{entry}.toml")).is_file()) && !entry.contains("..") {
+            return Err(format!("name the file with its extension: \"{entry}.toml\""));
+        }
+        let built_in = SHIPPED.iter().find(|(name, _)| matches_name(name, resolve_renamed_lesson(entry)));
+        let unknown = || format!("there is no built-in lesson `{entry:.80}`, and the name of a file ends in .toml");
+        return built_in.map(|(name, _)| (*name).to_owned()).ok_or_else(unknown);
+    };
+    // The file may have been written on Windows.
+    let relative = entry.replace('\\', "/");
+    let relative = Path::new(relative.trim_start_matches("./"));
+    if !relative.components().all(|part| matches!(part, Component::Normal(_))) {
+        return Err("a lesson must be inside the course's folder: copy it there".to_owned());
+    }
+    if relative == Path::new(COURSE_FILE) {
+        return Err(format!("{COURSE_FILE} is not a lesson"));
+    }
+    let path = dir.join(relative);
+    if path.symlink_metadata().is_err() {
+        let files = lesson_files_in(dir);
+        let hint = match closest_spelling(entry, files.iter().map(String::as_str)) {
+            Some(near) => format!("did you mean `{near}`?"),
+            None => "`replab new FILE` writes a lesson".to_owned(),
+        };
+        return Err(format!("the folder has no file `{entry:.80}`; {hint}"));
+    }
+    check_inside(dir, &path).map_err(|why| format!("`{entry:.80}` {why}"))?;
+    path.into_os_string().into_string().map_err(|_| "the folder's path is not UTF-8: rename it".to_owned())
+}
+
+/// Fails unless `path` is a regular file in `dir`, also after following symbolic links. The error continues the file's name.
+pub(super) fn check_inside(dir: &Path, path: &Path) -> Result<(), String> {
+    let resolve = |path: &Path| path.canonicalize().map_err(|why| format!("can't be read: {why}"));
+    let target = resolve(path)?;
+    if !target.starts_with(resolve(dir)?) {
+        return Err("is a link to a file outside the course's folder: copy that file there".to_owned());
+    }
+    if target.is_file() { Ok(()) } else { Err("is not a regular file".to_owned()) }
+}
+
+fn warn_of_unlisted_files(reader: &mut FileReader<'_>, dir: &Path, lessons: &[CourseLesson]) {
+    for name in lesson_files_in(dir) {
+        if !lessons.iter().any(|lesson| Path::new(&lesson.source) == dir.join(&name)) {
+            reader.warning(0..0, format!("{name} is in no part, so the course doesn't have it"));
+        }
+    }
+}
+
+/// The indexes of the lessons that a field names: as their parts do, or by number or name.
+fn read_selection(
+    reader: &mut FileReader<'_>,
+    file: &TomlTable<'_>,
+    field: &str,
+    lessons: &[CourseLesson],
+    entries: &[String],
+) -> Vec<usize> {
+    let mut selected = Vec::new();
+    for SpannedText { text, span } in file.texts(field) {
+        let as_listed = entries.iter().position(|entry| *entry == text);
+        match as_listed.or_else(|| lessons.iter().position(|lesson| lesson.is_called(&text))) {
+            Some(at) => selected.push(at),
+            None => reader.error(span, format!("`{field}` names `{text:.80}`, but no part has that lesson")),
+        }
+    }
+    selected
+}
