@@ -118,11 +118,15 @@ async fn run(cli: Cli) -> Result<u8> {
         }
     };
     match verb {
-        CliCommand::Up { standbys, masters, standbys_each, topology, headless, reports, keep } => {
-            let spec = LabSpec::sandbox(match masters {
+        CliCommand::Up { standbys, masters, standbys_each, topology, archive, headless, reports, keep } => {
+            let topology = match masters {
                 Some(masters) => Topology::with_primaries(masters.into(), standbys_each.into()),
                 None => resolve_topology(topology.as_deref(), standbys)?,
-            });
+            };
+            let archive = archive.and_then(|word| word.parse().ok()).unwrap_or_default();
+            let spec = LabSpec::sandbox(
+                topology.with_archive(archive).map_err(|why| UsageError(format!("--archive: {why}")))?,
+            );
             open_lab_then_start_screen(common, spec, &RunMode { reports, keep, ..RunMode::from_args(common, headless) })
                 .await
         }

@@ -220,6 +220,9 @@ pub enum CliCommand {
         /// A topology file, or one of: abroad (standbys in other regions), regions (a primary in each), zones (three zones of one region).
         #[arg(long, value_name = "FILE", conflicts_with_all = ["standbys", "masters"])]
         topology: Option<PathBuf>,
+        /// Archive WAL from the start; with always, on the standbys too.
+        #[arg(long, value_name = "MODE", num_args = 0..=1, default_missing_value = "on", conflicts_with = "masters", value_parser = ["on", "always"])]
+        archive: Option<String>,
         /// Print the journal until interrupted, without the screen.
         #[arg(long)]
         headless: bool,

@@ -14,6 +14,7 @@ use crate::model::commands::action::Action;
 use crate::model::lab::messages::{Msg, OpOutcome, OpOutput};
 use crate::runtime::Runtime;
 
+mod archive;
 mod compare;
 mod context;
 mod goal_query;
@@ -34,6 +35,7 @@ mod trace;
 mod watch;
 mod workload;
 
+pub use archive::store::watch_store;
 use context::NodeHandle;
 pub use context::{Context, Failure};
 pub use goal_query::answer_goal_query;
@@ -77,6 +79,7 @@ async fn execute(op: &Operation<impl Runtime>, action: &Action) -> ActionResult 
         Action::Files(node) => node::read_config_file_settings(op, node).await,
         Action::Replay { node, pause } => node::set_wal_replay_paused(op, node, *pause).await,
 
+        Action::Archive(action) => archive::run_archive_action(op, action).await,
         Action::Watch(query) => watch::read_all_nodes(op, query).await,
         Action::Shell { node, script } => shell::run_script(op, node, script).await,
 

@@ -23,6 +23,7 @@ use work::ledger::Ledger;
 use work::verdict::Verification;
 use work::{durability_guarantee, readers};
 
+pub mod archive;
 pub mod basics;
 pub mod commands;
 pub mod failover;
@@ -125,6 +126,9 @@ pub struct Group {
     /// The lanes of the timeline.
     #[serde(default)]
     pub incidents: incident::IncidentLog,
+    /// The WAL archive.
+    #[serde(default, skip_serializing_if = "archive::Archive::is_unused")]
+    pub archive: archive::Archive,
 }
 
 impl Group {

@@ -4,6 +4,8 @@ pub mod addresses;
 pub mod probe;
 pub mod runtime_events;
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::mpsc;
@@ -36,12 +38,13 @@ pub async fn tick_unless_stopped(clock: &mut Interval, stop: &CancellationToken)
     stop.run_until_cancelled(clock.tick()).await.is_some()
 }
 
-/// Samples a node until `stop`; with `subscribes` also its subscriptions to other groups.
+/// Samples a node until `stop`; with `subscribes` also its subscriptions to other groups. Sets `archives` if it has an archiver.
 pub fn sample_until_stopped(
     node: NodeName,
     control: Control,
     addresses: AddressBook,
     with_subscriptions: bool,
+    archives: Arc<AtomicBool>,
     out: mpsc::Sender<Msg>,
     stop: CancellationToken,
 ) {
@@ -54,6 +57,7 @@ pub fn sample_until_stopped(
             for mut observation in observations.filter(|_| !stop.is_cancelled()).into_iter().flatten() {
                 if let NodeObservation::Sample(sample) = &mut observation {
                     addresses.resolve(sample);
+                    archives.fetch_or(sample.archiver.is_some(), Ordering::Relaxed);
                 }
                 if out.send(Msg::Observed(Observation::Node(node.clone(), observation))).await.is_err() {
                     return;

@@ -1,5 +1,6 @@
 //! PostgreSQL as the lab uses it: configuration files, all SQL text, control connections, and the writers' wire protocol.
 
+pub mod archive;
 pub mod audit;
 pub mod classify;
 pub mod conf;

@@ -32,7 +32,7 @@ pub use any::AnyRuntime;
 pub use nodes::{Nodes, RuntimeEvent};
 pub use power::Power;
 pub use provision::{DataOrigin, JobOutput, NodeFile, NodeJob, NodePath, Provision, TemplateSpec};
-pub use shell::{SHELL_PASSFILE, Shell, ShellInput, ShellOutput, ShellSpec};
+pub use shell::{SHELL_PASSFILE, Shell, ShellInput, ShellOutput, ShellSpec, shell_quote};
 
 /// The WAL archive, a directory in the store: see [`Nodes::store_path`].
 pub const ARCHIVE_DIR: &str = "wal";

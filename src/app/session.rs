@@ -112,6 +112,7 @@ impl<R: Runtime> LabSession<R> {
         let context = Arc::new(context);
         observe::runtime_events::forward_events(&context);
         observe::runtime_events::watch_disk_space(&context);
+        drive::watch_store(&context);
         let (workload_tx, workload_rx) = mpsc::unbounded_channel();
         drive::spawn_traffic_reporter(&context);
         drive::watch_for_firewalls(&context);
@@ -271,6 +272,7 @@ impl<R: Runtime> LabSession<R> {
             Effect::Query(run, query) => {
                 drop(tokio::spawn(drive::answer_goal_query(Arc::clone(&self.context), run, query)));
             }
+            Effect::StoreFull(is_full) => self.context.set_store_full(is_full),
             Effect::CloseSql => drive::close_all_sessions(&self.context),
             Effect::Answer(number, answer) => {
                 if let Some(socket) = &mut self.socket {

@@ -43,6 +43,8 @@ fn should_heal_fault(model: Model, fault: &Fault) -> bool {
         Fault::Down(n) if model.pending_start_of(n).is_some() => false,
         Fault::Down(n) => model.primary.as_ref() == Some(n) || model.node(n).is_some_and(is_standby),
         Fault::Link(_)
+        | Fault::ArchiveFails(_)
+        | Fault::SegmentLost(_)
         | Fault::Isolated(_)
         | Fault::CutOff(_)
         | Fault::Frozen(_)

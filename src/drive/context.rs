@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::drive::Result;
+use crate::drive::archive::store::StoreWatch;
 use crate::drive::lab::consoles::Consoles;
 use crate::drive::link::Network;
 use crate::drive::subscriptions::Subscriptions;
@@ -64,6 +65,7 @@ pub(super) struct Cluster {
     nodes: Mutex<BTreeMap<NodeName, NodeHandle>>,
     pub(super) settings: Mutex<Vec<Setting>>,
     pub(super) addresses: AddressBook,
+    pub(super) store: StoreWatch,
     pub(super) has_groups: AtomicBool,
     pub(super) has_test_database: AtomicBool,
     /// Whether a bring-up is in progress: it checks late standbys itself, so the firewall check leaves them alone.

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use crate::drive::member::{self, standby};
 use crate::drive::polling::{POLL_INTERVAL, poll_until_true};
 use crate::drive::subscriptions::{self, failover};
-use crate::drive::{ActionResult, Context, Failure, Operation, Result, link};
+use crate::drive::{ActionResult, Context, Failure, Operation, Result, archive, link};
 use crate::model::lab::messages::{Msg, OpOutput, Platform};
 use crate::model::network::regions::Regions;
 use crate::model::nodes::limits::ORIGINS;
@@ -111,6 +111,9 @@ fn store_settings_and_regions(lab: &Context<impl Nodes>, topology: &Topology) ->
         settings.extend(SLOT_SYNC_SETTINGS.iter().flat_map(|name| Setting::new(name, "on")));
     }
     *lock_ignoring_poison(&lab.cluster.settings) = settings;
+    if !topology.archive.is_off() {
+        archive::set_lab_mode(lab, topology.archive)?;
+    }
     lab.network_conditions().regions = Regions::from_topology(topology);
     Ok(())
 }
@@ -170,7 +173,7 @@ pub async fn reset_cluster(op: &Operation<impl Runtime>, topology: &Topology) ->
     lab.clients.configs.lock().await.clear();
     let gone = join_all(names.iter().map(|name| lab.runtime.destroy(name))).await;
     gone.into_iter().collect::<Result<(), _>>()?;
-    lab.runtime.empty_store().await?;
+    archive::store::empty(lab).await?;
     for name in &names {
         op.steps.record_container_command(name, "rm -f -v", "stopped and its directory removed");
     }

@@ -4,6 +4,7 @@ pub mod rejoin;
 mod slots;
 pub mod standby;
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crate::drive::subscriptions::failover;
@@ -13,7 +14,7 @@ use crate::model::{NodeName, lock_ignoring_poison};
 use crate::observe;
 use crate::pg::control::Control;
 use crate::pg::secret::Secret;
-use crate::pg::{conf, sql};
+use crate::pg::{archive, conf, sql};
 use crate::runtime::{DataOrigin, Nodes, Power, Runtime};
 
 pub async fn follow_upstream(op: &Operation<impl Nodes>, standby: &NodeName, upstream: &NodeName) -> ActionResult {
@@ -97,7 +98,9 @@ async fn create_initdb_node(op: &Operation<impl Runtime>, name: &NodeName) -> Re
     lab.show_node_activity(name, "initdb").await;
     lab.runtime.create(name, DataOrigin::Empty, &[conf::superuser_password_file(&lab.passwords)]).await?;
     standby::run_postgres_program(op, name, &conf::initdb_job(&lab.key)).await?;
-    lab.runtime.write_files(name, &conf::files_after_initdb(name, &lab.passwords, &lab.settings(), &[])).await?;
+    // Its segments have the same names as the cluster's.
+    let settings = archive::without_archiving(lab.settings());
+    lab.runtime.write_files(name, &conf::files_after_initdb(name, &lab.passwords, &settings, &[])).await?;
     lab.show_node_activity(name, "starting").await;
     launch_and_wait_until_ready(lab, name, None).await?;
     spawn_sampler(lab, name);
@@ -161,6 +164,7 @@ pub fn spawn_sampler(lab: &Context<impl Nodes>, node: &NodeName) {
             handle.control.clone(),
             lab.cluster.addresses.clone(),
             subscribes,
+            Arc::clone(&lab.cluster.store.is_used),
             lab.out.clone(),
             handle.sampler_token.clone(),
         );

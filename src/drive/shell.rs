@@ -25,6 +25,7 @@ pub async fn open_shell(lab: &Context<impl Runtime>, node: &NodeName, mut spec: 
         let (to, name) = (link::open_link_for_shell(lab, node, other).await?, other.as_str().to_ascii_uppercase());
         spec.env.extend([(format!("{name}_HOST"), to.host), (format!("{name}_PORT"), to.port.to_string())]);
     }
+    lab.use_store();
     spec.first_files.push(conf::shell_passfile(&lab.passwords));
     Ok(lab.runtime.open_shell(node, &spec).await?)
 }

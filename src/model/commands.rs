@@ -12,6 +12,7 @@ use crate::model::basics::aliases::{resolve_alias, spelling_for_recordings};
 
 pub mod action;
 pub mod admit;
+mod archive;
 mod by_hand;
 pub(crate) mod checks;
 mod compare;
@@ -41,6 +42,7 @@ pub(crate) mod trace;
 mod watch;
 mod workload;
 
+pub use archive::{ArchiveAction, ArchiveCommand};
 pub use compare::CompareCommand;
 pub use exam::{ExamCommand, PRIMARY_HOST};
 pub use facts::{CommandFacts, CommandScope, NodeScope, PrimaryEffect, ProcessEffect};
@@ -99,6 +101,7 @@ families! {
     Handover HandoverCommand handover "Changes the primary.";
     Member MemberCommand member "Changes cluster membership.";
     Link LinkCommand link "Injects or heals link faults.";
+    Archive ArchiveCommand archive "Acts on the WAL archive.";
     Watch WatchCommand watch "Shows a query's rows on every server.";
     SharedRows SharedRowsCommand shared_rows "Acts on the rows that groups share.";
     Subscriptions SubscriptionCommand subscriptions "Manages subscriptions between groups.";

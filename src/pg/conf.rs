@@ -144,7 +144,7 @@ impl std::str::FromStr for Setting {
 pub const AUTO_CONF: &str = "postgresql.auto.conf";
 
 /// The settings of the whole lab (`--set`). They are separate from the template, so that one template serves all labs. ALTER SYSTEM overrides them.
-fn overrides_file(settings: &[Setting]) -> NodeFile {
+pub fn overrides_file(settings: &[Setting]) -> NodeFile {
     data_dir_file("replab.conf", setting_lines(settings))
 }
 
@@ -227,12 +227,18 @@ const TEMPORARY: &str = "# Only while the lab reads this server:";
 
 /// The files of a server that is started only to be read: a standby without an upstream, for the lab's own connections. Whatever its history, it
 /// never becomes a primary. It stays on its own timeline: after it began to follow another one, it may have that one's history file, and would
-/// refuse to start ("requested timeline ... is not a child", facts). It replays all its WAL, without a delay or a recovery target.
+/// refuse to start ("requested timeline ... is not a child", facts). It replays all its WAL, without a delay, a recovery target or an archive.
 pub fn isolated_standby_files(node: &NodeName, lab_settings: &[Setting], node_settings: &[Setting]) -> Vec<NodeFile> {
     let no_target =
         ["", "_lsn", "_name", "_time", "_xid"].map(|kind| setting_line(&format!("recovery_target{kind}"), ""));
     let own_timeline = setting_line("recovery_target_timeline", "current");
-    let temporary = [own_timeline, setting_line("recovery_min_apply_delay", "0"), no_target.concat()].concat();
+    let temporary = [
+        own_timeline,
+        setting_line("recovery_min_apply_delay", "0"),
+        setting_line("restore_command", ""),
+        no_target.concat(),
+    ]
+    .concat();
     let auto_conf = auto_conf(node, &format!("{}{TEMPORARY}\n{temporary}", setting_lines(node_settings)));
     vec![
         data_dir_file("standby.signal", ""),

@@ -5,6 +5,7 @@
 //! - It connects when first needed. During the backoff after a failure, calls fail at once with the last reason.
 //! - Slow operations (CHECKPOINT, reading all writes) use a separate connection, so that sampling continues.
 
+mod archive;
 mod commands;
 mod error;
 mod record;

@@ -5,6 +5,7 @@ use super::quote::{ident, literal};
 use crate::model::Lsn;
 
 pub mod application;
+pub mod archive;
 pub mod audit;
 pub mod compare;
 pub mod constraints;
@@ -234,13 +235,14 @@ SELECT (SELECT system_identifier FROM pg_control_system()),
 
 /// The `synchronous_commit` of new sessions (this session has set its own). It costs 0.5 ms, because it goes through all settings: it is read at
 /// connect and after a reload. Not from the view `pg_settings`, whose definition a server that has just started would have to read first.
-/// With it come where a standby streams from, its delay and its recovery target.
+/// With it come where a standby streams from, its delay, its recovery target, and whether it uses an archive.
 pub(super) const DEFAULT_SYNCHRONOUS_COMMIT: &str = "\
 SELECT reset_val, current_setting('primary_conninfo'), current_setting('primary_slot_name'), current_setting('cluster_name'),
     current_setting('recovery_min_apply_delay'),
     (SELECT ARRAY[target, current_setting(target), current_setting('recovery_target_action')]
         FROM unnest('{recovery_target,recovery_target_lsn,recovery_target_name,recovery_target_time,recovery_target_xid}'::text[]) target
-        WHERE current_setting(target) <> '' LIMIT 1)
+        WHERE current_setting(target) <> '' LIMIT 1),
+    current_setting('archive_mode'), current_setting('restore_command') <> ''
 FROM pg_show_all_settings() WHERE name = 'synchronous_commit'";
 
 pub(super) const HAS_TABLES: &str = "SELECT to_regclass('replab.marker') IS NOT NULL";

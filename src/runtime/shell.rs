@@ -104,7 +104,7 @@ fn private_file(name: &str, text: String) -> NodeFile {
 }
 
 /// Quotes text as one word for a shell.
-pub(super) fn shell_quote(text: &str) -> String {
+pub fn shell_quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 

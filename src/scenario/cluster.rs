@@ -20,10 +20,15 @@ pub fn read_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Topol
     } else if let Some(key) = ["clients", "distance", "subscription"].iter().find_map(|field| cluster.key_span(field)) {
         reader.error(key, "regions and groups belong to nodes: [[cluster.node]] with region = \"eu\" or group = \"a\"");
     }
-    match cluster.number("standbys") {
+    let topology = match cluster.number("standbys") {
         None if cluster.has("node") => read_explicit_topology(reader, &cluster),
         standbys => Topology::primary_with_standbys(standbys.unwrap_or(2).min(16)),
-    }
+    };
+    let archive = cluster.text("archive").and_then(|word| word.text.parse().ok()).unwrap_or_default();
+    topology.clone().with_archive(archive).unwrap_or_else(|why| {
+        reader.error(cluster.key_span("archive").unwrap_or(0..0), why);
+        topology
+    })
 }
 
 /// A cluster that is listed node by node.

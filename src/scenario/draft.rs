@@ -93,7 +93,13 @@ impl Draft {
             quote_toml_string(&collapse_whitespace(&self.summary))
         );
         let clients = self.topology.clients.as_ref();
-        text.push_str(&clients.map_or(String::new(), |region| format!("[cluster]\nclients = \"{region}\"\n\n")));
+        let archive = Some(self.topology.archive).filter(|mode| !mode.is_off());
+        let fields = [
+            clients.map(|region| format!("clients = \"{region}\"\n")),
+            archive.map(|mode| format!("archive = \"{mode}\"\n")),
+        ];
+        let fields: String = fields.into_iter().flatten().collect();
+        text.extend((!fields.is_empty()).then(|| format!("[cluster]\n{fields}\n")));
         text.extend(self.topology.nodes.iter().map(node_toml));
         text.extend(self.topology.distances.iter().map(distance_toml));
         text.extend(self.topology.subscriptions.iter().map(subscription_toml));

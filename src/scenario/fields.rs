@@ -197,6 +197,11 @@ static CLUSTER: TableSchema = TableSchema {
     fields: &[
         optional_field("standbys", FieldKind::Integer(0, 16), "primary p and this many standbys s1, s2, ..."),
         optional_field("node", FieldKind::Tables(&NODE), "or node by node, upstream first"),
+        optional_field(
+            "archive",
+            FieldKind::Word(&["off", "on", "always"]),
+            "archive_mode of every node, with the lab's archive_command",
+        ),
         CLIENTS,
         DISTANCES,
         SUBSCRIPTIONS,

@@ -300,10 +300,10 @@ fn describe_election(model: Model) -> Option<String> {
     Some(format!("{primary} {why}: failover in {}", metrics::format_elapsed(left)))
 }
 
-/// As many badges as fit into the given width; with the number of the others, they take at most `left` columns.
+/// Faults, then warnings about the archive. As many badges as fit into the given width; with the number of the others, they take at most `left` columns.
 fn fault_badges(model: Model, theme: &Theme, badges_width: usize, max_total_width: usize) -> Vec<Span<'static>> {
-    let faults = model.lab_faults();
-    if faults.is_empty() {
+    let (faults, warnings) = (model.lab_faults(), model.archive_warnings());
+    if faults.is_empty() && warnings.is_empty() {
         let none = span!(theme.dim; "no faults  ");
         return if model.shared.stage == LabStage::Live { vec![none] } else { Vec::new() };
     }
@@ -311,22 +311,25 @@ fn fault_badges(model: Model, theme: &Theme, badges_width: usize, max_total_widt
     // A split brain has a badge of its own.
     let split = model.split_brain_primaries().unwrap_or_default();
     let is_in_split = |fault: &Fault| matches!(fault, Fault::Rival(node) if split.contains(&node));
-    let faults: Vec<&Fault> = faults.iter().filter(|fault| !is_in_split(fault)).collect();
-    for (i, fault) in faults.iter().enumerate() {
+    let describe = |fault: &Fault| {
         let noticed = model.ms_until_fault_noticed(fault).filter(|_| badges_width >= 60);
         let noticed =
             noticed.map_or(String::new(), |ms| format!("; PostgreSQL notices in {}", metrics::format_elapsed(ms)));
-        let text = node_badge::fault(fault) + &noticed;
+        (node_badge::fault(fault) + &noticed, fault_style(fault, theme))
+    };
+    let warnings = warnings.iter().map(|text| (format!("▲ {text}"), theme.badge_warn));
+    let faults: Vec<_> = faults.iter().filter(|fault| !is_in_split(fault)).map(describe).chain(warnings).collect();
+    for (i, (text, style)) in faults.iter().enumerate() {
         let rest = faults.len() - i;
         let more = format!("and {rest} more  ");
         let kept = if rest > 1 { more.len() } else { 0 };
         let free = badges_width.min(max_total_width.saturating_sub(kept)).saturating_sub(prose::width_of(&spans) + 3);
-        if prose::width(&text) > free && (i > 0 || free < MIN_BADGE_WIDTH) {
+        if prose::width(text) > free && (i > 0 || free < MIN_BADGE_WIDTH) {
             let number = if i > 0 { more } else { format!("{}  ", metrics::plural(rest, "fault")) };
             spans.push(Span::styled(number, theme.warn));
             return spans;
         }
-        spans.extend([badge(&prose::clip(&text, free), fault_style(fault, theme)), Span::raw(" ")]);
+        spans.extend([badge(&prose::clip(text, free), *style), Span::raw(" ")]);
     }
     spans.push(Span::raw(" "));
     spans
@@ -344,6 +347,8 @@ fn fault_style(fault: &Fault, theme: &Theme) -> Style {
         | Fault::CutOff(_)
         | Fault::Down(_)
         | Fault::Rival(_)
+        | Fault::ArchiveFails(_)
+        | Fault::SegmentLost(_)
         | Fault::ReplayStopped(..) => theme.badge_bad,
     }
 }

@@ -53,6 +53,8 @@ pub(super) fn fault(fault: &Fault) -> String {
         Fault::Frozen(n) => format!("❄ {n} is frozen"),
         Fault::Down(n) => format!("✖ {n} is down"),
         Fault::Rival(n) => format!("◆ {n} is a primary too"),
+        Fault::ArchiveFails(n) => format!("▲ archiving fails on {n}"),
+        Fault::SegmentLost(segment) => format!("▲ the archive lacks {segment}"),
         Fault::ReplayStopped(n, why) => format!("▲ {n} stopped replaying: {why}"),
         Fault::AtRecoveryTarget(n) => format!("▲ {n} is paused at its recovery target"),
         Fault::ReplayPaused(n) => format!("▲ replay on {n} is paused"),

@@ -301,6 +301,7 @@ fn link_state_span(standby: &StandbyStatus, width: u16, theme: &Theme) -> Span<'
             let fitting = prose::first_fitting([format!("last {heard}"), heard], width.into());
             Span::styled(fitting.unwrap_or_else(|| "silent".to_owned()), theme.warn)
         }
+        LinkStatus::Disconnected if standby.from_archive => Span::styled("from archive", theme.info),
         LinkStatus::Disconnected => Span::styled("disconnected", theme.bad),
         LinkStatus::Forked => Span::styled("can't follow", theme.bad),
         LinkStatus::Unseen if standby.upstream.is_none() => Span::styled("unknown", theme.dim),

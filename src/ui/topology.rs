@@ -502,6 +502,7 @@ fn describe_write_load(model: Model, waiting_commits: usize) -> String {
 
 fn describe_lag(standby: &StandbyStatus) -> String {
     match (&standby.link, standby.behind) {
+        _ if standby.from_archive => "from archive".to_owned(),
         (LinkStatus::Disconnected, _) => "disconnected".to_owned(),
         (LinkStatus::Forked, _) => "can't follow: forked".to_owned(),
         _ if standby.idle => "idle, up to date".to_owned(),

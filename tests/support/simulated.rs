@@ -136,6 +136,7 @@ pub fn sample(role: Role, wal: u64) -> Sample {
         slots: Vec::new(),
         waiting: Vec::new(),
         limits: None,
+        archiver: None,
         settings: NodeSettings {
             synchronous_commit: "on".into(),
             wal_sender_timeout_ms: 60_000,

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::model::commands::{PowerAction, RejoinMethod, Sql};
+use crate::model::commands::{ArchiveAction, PowerAction, RejoinMethod, Sql};
 use crate::model::failover::lineage;
 use crate::model::network::links::Links;
 use crate::model::network::regions::Regions;
@@ -99,6 +99,7 @@ pub enum Action {
         pause: bool,
     },
     Links(Links),
+    Archive(ArchiveAction),
     /// Sets the delays between the regions.
     SetRegions(Regions),
     /// Reads this query from every node once.

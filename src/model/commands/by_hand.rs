@@ -29,6 +29,7 @@ impl Command {
                 Some("in psql on each server: the query, then `\\watch 1`".to_owned())
             }
             Self::Watch(WatchCommand::Off) => Some("in psql: Ctrl-C ends `\\watch`".to_owned()),
+            Self::Archive(command) => command.by_hand(primary),
             Self::SharedRows(command) => shared_rows(command),
             Self::Subscriptions(command) => subscriptions(command),
             Self::Compare(CompareCommand(subject)) => Some(comparison(*subject).to_owned()),

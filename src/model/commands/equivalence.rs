@@ -2,8 +2,8 @@
 
 use crate::model::commands::checks::is_streaming;
 use crate::model::commands::{
-    Command, HandoverCommand, LabCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction, RuleCommand,
-    SubscriptionCommand, WatchCommand, WorkloadCommand,
+    ArchiveCommand, Command, HandoverCommand, LabCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction,
+    RuleCommand, SubscriptionCommand, WatchCommand, WorkloadCommand,
 };
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::{Lab, Model, Node, NodeName, Stamp};
@@ -20,6 +20,7 @@ impl Command {
             (Self::Rule(RuleCommand::Sync(a)), Self::Rule(RuleCommand::Sync(b))) => a.is_equivalent(b),
             (
                 Self::Link(LinkCommand::Heal(_))
+                | Self::Archive(ArchiveCommand::HealNode(_) | ArchiveCommand::HealSegment(_))
                 | Self::Node(
                     NodeCommand::PowerAction(PowerAction::Thaw | PowerAction::Start, _) | NodeCommand::ResumeReplay(_),
                 ),
@@ -103,6 +104,7 @@ impl Command {
             },
             Self::Node(NodeCommand::PauseReplay(_)) => is(&|n| is_paused(n) == Some(true)),
             Self::Node(NodeCommand::ResumeReplay(_)) => is(&|n| is_paused(n) == Some(false)),
+            Self::Archive(ArchiveCommand::Fetch(_, on)) => is(&|n| n.has_restore_command() == *on),
             Self::Handover(HandoverCommand::Promote(_)) => is(&Node::is_primary_now),
             Self::Handover(HandoverCommand::Fence(_)) => is(&Node::is_down),
             Self::Member(MemberCommand::Follow { upstream, .. }) => {
@@ -142,6 +144,10 @@ impl Command {
                 let before = model.shared.watch.as_ref().map(|watch| WatchCommand::Query(watch.query.clone()));
                 Some(before.unwrap_or(WatchCommand::Off).into())
             }
+            Self::Archive(ArchiveCommand::Fail(node)) => {
+                Some(ArchiveCommand::HealNode(node.clone().or_else(|| model.primary.clone())?).into())
+            }
+            Self::Archive(ArchiveCommand::Fetch(node, on)) => Some(ArchiveCommand::Fetch(node.clone(), !on).into()),
             Self::Lab(LabCommand::Heartbeat(on)) => Some(LabCommand::Heartbeat(!on).into()),
             Self::Member(MemberCommand::Add { name, .. }) => Some(MemberCommand::Remove(name.clone()).into()),
             _ => None,

@@ -70,6 +70,7 @@ pub fn handler_of(command: &Command) -> &dyn CommandHandler {
         Command::Handover(command) => command,
         Command::Member(command) => command,
         Command::Link(command) => command,
+        Command::Archive(command) => command,
         Command::Watch(command) => command,
         Command::SharedRows(command) => command,
         Command::Subscriptions(command) => command,

@@ -255,6 +255,9 @@ fn advice_to_resume_streaming(model: Model, node: &Node, from: &NodeName) -> Str
     if model.is_link_cut(from, name) {
         return format!("`heal {from} {name}` first");
     }
+    if model.is_fetching_from_archive(node) {
+        return format!("{name} is catching up from the archive: wait until it streams");
+    }
     if model.standby_status(node).link == LinkStatus::Forked || model.slot_of(node).is_some_and(|slot| slot.is_lost()) {
         return format!("`rejoin {name}` first");
     }

@@ -2,7 +2,7 @@
 
 use crate::model::commands::action::Action;
 use crate::model::commands::requests::{Accepted, start_or_defer_command};
-use crate::model::commands::{Command, CommandOrigin, NodeCommand, PowerAction};
+use crate::model::commands::{ArchiveCommand, Command, CommandOrigin, NodeCommand, PowerAction};
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::Effect;
 use crate::model::network::links::Links;
@@ -13,6 +13,9 @@ fn repair_of(model: Model, fault: &Fault) -> Option<Result<Command, String>> {
     let raise = |n: &NodeName| Ok(NodeCommand::Raise(n.clone()).into());
     Some(match fault {
         Fault::Down(n) | Fault::Rival(n) if model.pending_start_of(n).is_some() => return None,
+        Fault::ArchiveFails(n) if model.pending_start_of(n).is_some_and(|c| c.facts().is_rejoin()) => return None,
+        Fault::ArchiveFails(n) => Ok(ArchiveCommand::HealNode(n.clone()).into()),
+        Fault::SegmentLost(segment) => Ok(ArchiveCommand::HealSegment(*segment).into()),
         Fault::Frozen(n) => Ok(PowerAction::Thaw.command_for(n.clone())),
         Fault::Rival(n) => {
             Err(format!("{n} remains a second primary: `fence {n}` ends it, `rejoin {n}` then makes it a standby"))

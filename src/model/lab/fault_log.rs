@@ -70,6 +70,8 @@ fn fault_kind_name(fault: &Fault) -> &'static str {
         Fault::ReplayStopped(..) => "replay-stopped",
         Fault::AtRecoveryTarget(_) => "recovery-target",
         Fault::Rival(_) => "second-primary",
+        Fault::ArchiveFails(_) => "archive-fails",
+        Fault::SegmentLost(_) => "segment-lost",
     }
 }
 
@@ -87,5 +89,7 @@ fn describe(fault: &Fault) -> String {
         Fault::ReplayPaused(n) => format!("replay on {n} is paused"),
         Fault::AtRecoveryTarget(n) => format!("{n} is paused at its recovery target"),
         Fault::Rival(n) => format!("{n} is a primary too"),
+        Fault::ArchiveFails(n) => format!("archiving fails on {n}"),
+        Fault::SegmentLost(segment) => format!("the archive lacks {segment}"),
     }
 }

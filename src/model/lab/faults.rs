@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::archive::segment::Segment;
 use crate::model::network::links::{LinkEnd, LinkFault, LinkFaultKind};
 use crate::model::nodes::sample::NodeState;
 use crate::model::nodes::standby_settings::PauseReason;
@@ -27,6 +28,10 @@ pub enum Fault {
     AtRecoveryTarget(NodeName),
     /// A second primary of the same cluster runs: two histories diverge.
     Rival(NodeName),
+    /// `archive fail` has broken a node's `archive_command`.
+    ArchiveFails(NodeName),
+    /// `archive lose` has taken a segment out of the archive.
+    SegmentLost(Segment),
 }
 
 impl Group {
@@ -74,9 +79,13 @@ impl Model<'_> {
         regions.chain(isolated.iter().cloned().map(Fault::Isolated)).chain(rest).collect()
     }
 
-    /// The faults of this group's nodes, and of all links.
+    /// The faults of this group's nodes and archive, and of all links.
     pub fn faults(self) -> Vec<Fault> {
-        self.active_link_faults().into_iter().chain(self.group.node_faults()).collect()
+        self.active_link_faults()
+            .into_iter()
+            .chain(self.group.node_faults())
+            .chain(self.group.archive_faults())
+            .collect()
     }
 
     /// The faults of the whole lab, those of [`Self::faults`] first.

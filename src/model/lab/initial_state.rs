@@ -45,6 +45,7 @@ impl ModelMut<'_> {
         self.nodes = plans.iter().map(|n| Node::new(n.name.clone(), n.upstream.clone())).collect();
         self.primary = plans.iter().find(|n| n.upstream.is_none()).map(|n| n.name.clone());
         self.shared.links = Links::default();
+        self.archive.reset(topology.archive);
         self.shared.regions = Regions::from_topology(&topology);
         self.shared.subscriptions = topology.subscriptions;
     }

@@ -4,6 +4,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::archive::segment::Segment;
 use crate::model::basics::terms::CommitLevel;
 use crate::model::commands::action::Action;
 use crate::model::commands::{Command, CommandOrigin, Rate};
@@ -181,6 +182,8 @@ pub enum OpOutput {
     Watched(Vec<(NodeName, WatchAnswer)>),
     /// A script succeeded: the end of its output, as one line.
     Printed(String),
+    /// The segment that was completed or lost, and why a completed one isn't archived.
+    Segment(Segment, Option<String>),
     /// Subscriptions connect to another server now.
     #[serde(rename = "Rewired")]
     Reconnected {
@@ -382,6 +385,7 @@ impl Msg {
                         | NodeObservation::Locked(_)
                 ) | Observation::Traffic(_)
                     | Observation::Disk(_)
+                    | Observation::Store(_)
             )
         )
     }
@@ -410,6 +414,8 @@ pub enum Effect {
     Query(QueryRun, GoalQuery),
     /// Close the lesson's sessions, even if a statement runs in them.
     CloseSql,
+    /// Let the lab's `archive_command` refuse new files, or accept them again.
+    StoreFull(bool),
     /// Run a trial against the shop, with these keywords and values as its connection string.
     Exam(Trial, Vec<(String, String)>),
     /// An effect for the group with this number; without this wrapper it is for the first group.

@@ -1,5 +1,6 @@
 //! Observations of servers and the passing of time: what changes the model without a command.
 
+use crate::model::archive::reports as archive_reports;
 use crate::model::basics::terms::{Stream, WalStatus};
 use crate::model::basics::text::{count_with_noun, singular_or_plural};
 use crate::model::commands::requests;
@@ -25,6 +26,10 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
     match observation {
         // `disk_space_line::record_free_space` handles it for the whole lab.
         Observation::Disk(_) => {}
+        Observation::Store(listing) => {
+            model.archive.store = *listing;
+            return archive_reports::check_store(model);
+        }
         Observation::Engine(why) => record_engine_status(model, why),
         Observation::Relays(why) => record_relay_status(model, why),
         Observation::Traffic(traffic) => {
@@ -59,6 +64,7 @@ pub fn on_observation(model: &mut ModelMut, observation: Observation) -> Vec<Eff
             report_crash(model, &name, &lines);
             report_setting_below_primary(model, &name, &lines);
             recovery::follow_log(model, &name, &lines);
+            archive_reports::follow_log(model, &name, &lines);
             disk::report_full_disk(model, &name, &lines);
             let at = model.shared.now;
             if let Some(node) = model.node_mut(&name) {
@@ -205,6 +211,7 @@ fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) -> Vec<Effec
     }
     let effects = roles::follow_sample(model, name, before.as_ref());
     subscribers::report_changes(model, name, before.as_ref());
+    archive_reports::follow_sample(model, name, before.as_ref());
     if model.primary.as_ref() == Some(name) {
         write_results::resolve_guarantee(model);
     }
@@ -402,6 +409,7 @@ pub fn run_periodic_checks(model: &mut ModelMut) -> Vec<Effect> {
         lifecycle::report_exits(model);
         clean_stop::explain_slow_stops(model);
         let mut effects = roles::follow_primary(model);
+        effects.extend(archive_reports::check_store(model));
         effects.extend(poll_standbys::fail_over_if_primary_dead(model));
         for command in late_standbys::repoint_returned_standbys(model) {
             effects.extend(requests::run_lab_issued_command(model, command));

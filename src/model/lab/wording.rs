@@ -116,6 +116,12 @@ pub fn describe_slot_wal_status(model: Model, on: &NodeName, row: &SlotRow) -> (
                  `sql {on} SELECT pg_drop_replication_slot('{slot}')` drops it"
             ),
         ),
+        WalStatus::Lost if model.has_archive() => (
+            Tone::Bad,
+            format!(
+                "{is}: {slot} can't stream the WAL that it lacks. `archive fetch {slot}` lets it catch up from the archive"
+            ),
+        ),
         WalStatus::Lost => (
             Tone::Bad,
             format!(

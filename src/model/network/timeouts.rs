@@ -117,6 +117,8 @@ impl Model<'_> {
             | Fault::ReplayPaused(_)
             | Fault::ReplayStopped(..)
             | Fault::AtRecoveryTarget(_)
+            | Fault::ArchiveFails(_)
+            | Fault::SegmentLost(_)
             | Fault::Rival(_) => false,
         };
         self.link_timeout_countdowns().iter().filter(|c| about(c)).find_map(TimeoutCountdown::left_ms)
@@ -167,6 +169,7 @@ mod tests {
                 ..NodeSettings::default()
             },
             limits: None,
+            archiver: None,
             setup: None,
             took_us: 0,
         }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::archive::archiver::ArchiveActivity;
 use crate::model::basics::terms::WalStatus;
 use crate::model::nodes::lifecycle::UnaskedExit;
 use crate::model::nodes::sample::{LogLine, NodeState, ReceiverRow, Role, Sample, SenderRow, SubscriberSample};
@@ -66,6 +67,9 @@ pub struct Node {
     pub reached_target: bool,
     /// What it receives from other groups, by the last successful sample, and when that was.
     pub subscribed: Option<(Stamp, SubscriberSample)>,
+    /// Its use of an archive.
+    #[serde(default, skip_serializing_if = "ArchiveActivity::is_unused")]
+    pub archive: ArchiveActivity,
     /// What the journal has reported about it.
     pub reported: ReportedState,
 }
@@ -122,6 +126,7 @@ impl Node {
             paused_by_user: false,
             reached_target: false,
             subscribed: None,
+            archive: ArchiveActivity::default(),
             reported: ReportedState::default(),
         }
     }

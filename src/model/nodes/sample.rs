@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::archive::archiver::ArchiverSample;
+use crate::model::archive::listing::StoreListing;
 use crate::model::basics::terms::{Stream, SyncState, WalStatus};
 use crate::model::network::links::Traffic;
 use crate::model::nodes::setup::Setup;
@@ -194,6 +196,9 @@ pub struct Sample {
     /// How it is set up; None in recordings of earlier versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub setup: Option<Setup>,
+    /// None with `archive_mode = off`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archiver: Option<ArchiverSample>,
     /// How long sampling took, in microseconds.
     pub took_us: u64,
 }
@@ -303,4 +308,6 @@ pub enum Observation {
     Traffic(Vec<Traffic>),
     /// Free bytes on the disk of the nodes' data; None where that can't be seen.
     Disk(Option<u64>),
+    /// The new contents of the lab's store.
+    Store(Box<StoreListing>),
 }

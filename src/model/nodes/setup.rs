@@ -27,6 +27,9 @@ pub struct Setup {
     /// The recovery target that it was started with. A primary keeps the setting, without effect.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery_target: Option<RecoveryTarget>,
+    /// Whether `restore_command` is set.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_restore_command: bool,
 }
 
 /// The server that a connection string leads to.

@@ -25,6 +25,7 @@ impl Lab {
             nodes: sort_upstreams_first(self.iter().flat_map(current_node_plans).collect()),
             subscriptions: self.shared.subscriptions.clone(),
             distances: self.shared.regions.distances().cloned().collect(),
+            archive: self.first_group().archive.mode,
             ..self.shared.topology.clone()
         };
         let rule = |group: Model| {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::model::NodeName;
+use crate::model::archive::{ArchiveMode, ONE_GROUP_ONLY};
 
 /// The cluster that startup creates and `reset` returns to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +25,9 @@ pub struct Topology {
     /// Whether applications get an empty database and its superuser, instead of the lab's database.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub test_database: bool,
+    /// `archive_mode` of every node, with the lab's `archive_command`.
+    #[serde(default, skip_serializing_if = "ArchiveMode::is_off")]
+    pub archive: ArchiveMode,
 }
 
 impl Topology {
@@ -44,6 +48,11 @@ impl Topology {
             }
         }
         topology
+    }
+
+    /// The same with the lab's archive. Fails if there are several groups.
+    pub fn with_archive(self, archive: ArchiveMode) -> Result<Self, &'static str> {
+        if archive.is_off() || self.groups().len() < 2 { Ok(Self { archive, ..self }) } else { Err(ONE_GROUP_ONLY) }
     }
 
     /// The oldest major version that works, if not any: 16 brought `origin = none`, and applies changes with the rights of the table's owner.

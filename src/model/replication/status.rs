@@ -60,6 +60,8 @@ pub struct StandbyStatus {
     pub lags_us: [Option<i64>; 2],
     /// Nothing but the heartbeat is written, and nothing is behind.
     pub idle: bool,
+    /// It isn't connected, and gets its WAL from an archive.
+    pub from_archive: bool,
 }
 
 impl Model<'_> {
@@ -108,6 +110,7 @@ impl Model<'_> {
                 |(stage, lag)| if wal.is_some() && wal == stages[stage] { Some(0) } else { lag }.filter(|_| fresh),
             ),
             idle: fresh && behind == Some(0) && self.only_heartbeat_is_written(upstream),
+            from_archive: link == LinkStatus::Disconnected && self.is_fetching_from_archive(node),
             behind,
             link,
         }

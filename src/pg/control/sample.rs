@@ -15,7 +15,7 @@ use crate::model::nodes::standby_settings::AT_LEAST;
 use crate::model::{Lsn, escape_control_chars};
 use crate::pg::control::record::RecordFields;
 use crate::pg::control::session::{ControlSession, LoadedSettings, SenderNames, ServerIdentity};
-use crate::pg::control::{Control, ControlError, setup};
+use crate::pg::control::{Control, ControlError, archive, setup};
 use crate::pg::sql;
 
 /// Where only the [`ServerIdentity`] has the timeline, it is read again at this interval, in samples.
@@ -100,6 +100,8 @@ async fn complete_sample(
                 source: setup::read_source(&found)?,
                 apply_delay_ms: Some(parse_milliseconds(column_value(&found, 4)?)?).filter(|ms| *ms > 0),
                 recovery_target: setup::read_recovery_target(&found)?,
+                archive_mode: column_value::<&str>(&found, 6)?.parse().unwrap_or_default(),
+                has_restore_command: column_value(&found, 7)?,
             };
             session.cache().loaded = Some((loaded, settings.clone()));
             settings
@@ -116,7 +118,9 @@ async fn complete_sample(
         subscriptions: parse_array_column(row, 17, setup::parse_subscription)?,
         apply_delay_ms: settings.apply_delay_ms,
         recovery_target: settings.recovery_target,
+        has_restore_command: settings.has_restore_command,
     });
+    sample.archiver = archive::sample_archiver(session, settings.archive_mode).await?;
     Ok(sample)
 }
 
@@ -231,6 +235,7 @@ fn read_sample(
         },
         limits: identity.limits,
         setup: None,
+        archiver: None,
         took_us: 0,
     };
     Ok((sample, sure.is_none()))

@@ -10,6 +10,7 @@ use tokio::sync::OnceCell;
 use tokio_postgres::{Client, Error, Row, SimpleQueryMessage, Statement, ToStatement};
 
 use super::ControlError;
+use crate::model::archive::ArchiveMode;
 use crate::model::nodes::recovery::RecoveryTarget;
 use crate::model::nodes::setup::{DataCopy, Source};
 use crate::model::{Lsn, escape_control_chars, lock_ignoring_poison};
@@ -23,6 +24,8 @@ pub(super) struct ControlSession {
     prepared: OnceCell<PreparedStatements>,
     /// For subscriptions and heartbeats: only where groups subscribe to each other.
     subscribed: OnceCell<(Statement, Statement)>,
+    /// Only where `archive_mode` isn't off.
+    archiver: OnceCell<Statement>,
     cache: Mutex<SampleCache>,
 }
 
@@ -49,6 +52,8 @@ pub(super) struct LoadedSettings {
     pub(super) source: Source,
     pub(super) apply_delay_ms: Option<u64>,
     pub(super) recovery_target: Option<RecoveryTarget>,
+    pub(super) archive_mode: ArchiveMode,
+    pub(super) has_restore_command: bool,
 }
 
 /// Names of WAL senders, by process id.
@@ -80,7 +85,13 @@ impl ControlSession {
         let client = PgConnection::open(address, (sql::CONTROL_ROLE, password), database, sql::CONTROL_NAME).await;
         let client = client.map_err(|why| ControlError::from_connect_error(address, why))?;
         client.batch_execute(sql::SESSION).await?;
-        Ok(Self { client, prepared: OnceCell::new(), subscribed: OnceCell::new(), cache: Mutex::default() })
+        Ok(Self {
+            client,
+            prepared: OnceCell::new(),
+            subscribed: OnceCell::new(),
+            archiver: OnceCell::new(),
+            cache: Mutex::default(),
+        })
     }
 
     pub(super) async fn execute_batch(&self, statements: &str) -> Result<(), ControlError> {
@@ -117,6 +128,10 @@ impl ControlSession {
         let prepare =
             async || tokio::try_join!(self.client.prepare(sql::SUBSCRIPTIONS), self.client.prepare(sql::BEATS));
         Ok(self.subscribed.get_or_try_init(prepare).await?)
+    }
+
+    pub(super) async fn archiver_statement(&self) -> Result<&Statement, ControlError> {
+        Ok(self.archiver.get_or_try_init(|| self.client.prepare(sql::archive::ARCHIVER)).await?)
     }
 
     pub(super) fn is_alive(&self) -> bool {

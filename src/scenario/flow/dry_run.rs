@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 
 use crate::model::commands::action::Action;
-use crate::model::commands::{Command, CommandFacts, NodeScope, PowerAction, PrimaryEffect, ProcessEffect, Sql};
+use crate::model::commands::{
+    ArchiveAction, Command, CommandFacts, NodeScope, PowerAction, PrimaryEffect, ProcessEffect, Sql,
+};
 use crate::model::failover::detector::AutoFailover;
 use crate::model::failover::lineage::{Rejoined, RejoinedBy};
 use crate::model::lab::journal::Journal;
@@ -196,6 +198,7 @@ impl DryRun {
                 (self.knows_primary, self.knows_links, self.may_be_broken) = (true, true, false);
                 (self.has_waited, self.has_recovery_target) = (false, false);
                 self.unknown_replay.clear();
+                self.lab.groups[0].archive.store.timelines.clear();
                 let (postgres, platform) = (String::new(), Platform::default());
                 return OpOutput::BroughtUp {
                     ms: 0,
@@ -250,6 +253,9 @@ impl DryRun {
             }
             // A script reaches the other nodes, too.
             Action::Shell { .. } => self.forget_servers(),
+            Action::Archive(ArchiveAction::SetBroken(_, true) | ArchiveAction::Lose(_)) => self.may_be_broken = true,
+            // Servers archive until they are restarted, and the archive keeps its segments.
+            Action::Archive(ArchiveAction::Configure(..)) => self.assume_archive(),
             Action::Replay { node, pause } => self.assume_replay_paused(&node, pause),
             _ => {}
         }
@@ -326,7 +332,13 @@ impl DryRun {
         (self.unknown_replay, self.knows_primary, self.may_be_broken) = (self.all_nodes.clone(), false, true);
     }
 
+    /// Lets commands about the archive pass from now on.
+    fn assume_archive(&mut self) {
+        self.lab.groups[0].archive.store.timelines.entry(1).or_default();
+    }
+
     fn forget_servers(&mut self) {
+        self.assume_archive();
         self.mark_primary_unknown();
         let names: Vec<NodeName> = self.node_names().cloned().collect();
         for name in &names {

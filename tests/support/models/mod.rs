@@ -77,6 +77,7 @@ fn sample(role: Role, wal: u64) -> Sample {
             max_slot_wal_keep_bytes: Some(64 << 20),
         },
         limits: None,
+        archiver: None,
         setup: None,
         took_us: 900,
     }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::model::archive::archiver::{ArchiverState, WalSource};
 use crate::model::basics::terms::{Stream, SyncState, WalStatus};
 use crate::model::basics::text::format_bytes;
 use crate::model::basics::units::Dimension;
@@ -188,6 +189,16 @@ quantities! {
     "kept_for_slots" Node Bytes "@ keeps # of WAL for slots" "the most WAL that a slot on it holds back, physical or logical; 0 without slots" => |_, n| count_or_unknown(fresh_sample_of(n).map(|s| s.slots.iter().filter_map(|row| row.kept_bytes).max().unwrap_or(0).max(0).unsigned_abs()));
     "slot_safe" Node Bytes "WAL until the slot of @ may be lost: #" "WAL that may still be written before its slot may be lost (safe_wal_size)" => |m, n| number_or_unknown(fresh_slot_of(m, n).and_then(|s| s.row.safe_bytes).map(|bytes| bytes as f64));
     "ready_slots" Node Count "slots that @ would keep as a primary: #" "copies of subscriptions' slots on the standby that would outlast its promotion (PostgreSQL 17 and later)" => |_, n| count_or_unknown(fresh_sample_of(n).map(|s| s.slots.iter().filter(|slot| slot.copy == Some(true)).count() as u64));
+    "archive_mode" Node Text "archive_mode on @: #" "the archive_mode in force: off, on or always" => |_, n| text_or_unknown(fresh_sample_of(n).map(|_| n.archive_mode().word()));
+    "archiver" Node Text "archiver of @: #" "off, idle (a standby with archive_mode = on), working, behind, stalled or failing" => |_, n| text_or_unknown(n.archiver_state().map(ArchiverState::word));
+    "archive_waiting" Node Count "files that @ has not archived: #" "its .ready files: completed segments that wait for the archiver" => |_, n| count_or_unknown(fresh_sample_of(n).map(|s| s.archiver.as_ref().map_or(0, |a| a.waiting)));
+    "archive_failures" Node Count "failed_count of the archiver of @: #" "failed_count in its pg_stat_archiver; unknown with archive_mode = off" => |_, n| count_or_unknown(fresh_sample_of(n).and(n.archiver()).map(|a| a.failed));
+    "wal_source" Node Text "source of the WAL of @: #" "where the standby gets its WAL: stream, archive or none" => |m, n| text_or_unknown(m.wal_source(n).map(WalSource::word));
+    "fetched_segments" Node Count "segments that @ has read from the archive: #" "segments that its log has reported as restored from an archive" => |_, n| count_or_unknown(n.archive.fetched);
+    "archived_segments" Lab Count "segments in the archive: #" "complete segments in the lab's archive, of all timelines" => |m| count_or_unknown(m.archive.store.segment_count());
+    "archive_holes" Lab Count "segments that are missing in the archive: #" "segments that the archive lacks, although it has later ones" => |m| count_or_unknown(m.archive.store.missing_segment_count());
+    "archive_timeline" Lab Count "newest timeline in the archive: #" "the timeline that a restore follows by default" => |m| count_or_unknown(m.archive.store.newest_timeline().map(u64::from));
+    "unarchived_writes" Lab Count "acknowledged writes that the archive lacks: #" "acknowledged writes from the first segment on that a restore wouldn't find; an estimate if clients wrote while that segment began" => |m| count_or_unknown(m.unarchived_writes());
     "lsn" Node Text "@ is at #" "where it is in the WAL: written by a primary, replayed by a standby" => |_, n| text_or_unknown(fresh_sample_of(n).map(format_wal_position).as_deref());
     "timeline" Node Count "@ is on timeline #" "the timeline it is on" => |_, n| count_or_unknown(fresh_sample_of(n).map(|s| u64::from(s.timeline)));
     "replay_paused" Node Text "replay on @ is paused: #" "yes or no" => |_, n| fresh_sample_of(n).map_or(QuantityValue::Unknown, |s| yes_no_value(s.replay_paused));
@@ -233,7 +244,7 @@ quantities! {
     "sqlstate" Lab Text "SQLSTATE: #" "the error code of the last `sql`, or ok" => |m| text_or_unknown(last_sql(m).map(sqlstate));
     "exam" Lab Text "exam: #" "none, or the last trial of `exam` with running, passed, failed, inconclusive or skipped: `exam = cut passed`" => |m| m.shared.exam.as_ref().map_or(text_or_unknown("none"), |(trial, grade, _)| QuantityValue::Text(format!("{trial} {}", grade.word())));
     "exam_reason" Lab Text "the exam says: #" "why that trial ended so" => |m| text_or_unknown(m.shared.exam.as_ref().map(|(.., why)| why.as_str()));
-    "faults" Lab Count "faults: #" "active link and node faults" => |m| count_or_unknown(m.faults().len() as u64);
+    "faults" Lab Count "faults: #" "active faults of links, nodes and the archive" => |m| count_or_unknown(m.faults().len() as u64);
     "client_bytes" Node Bytes "between the clients and @: #" "what went to the node and back over the clients' link, while a relay carries it" => |m, n| count_or_unknown(client_traffic_to(m, n).map(|t| t.up.bytes + t.down.bytes));
     "client_messages" Node Count "messages between the clients and @: #" "protocol messages over the clients' link, while a relay carries it" => |m, n| count_or_unknown(client_traffic_to(m, n).and_then(|t| Some(t.up.messages? + t.down.messages?)));
     "round_trips" Node Count "round trips between the clients and @: #" "round trips over the clients' link, while a relay carries it" => |m, n| count_or_unknown(client_traffic_to(m, n).map(|t| t.round_trips));

@@ -1,5 +1,7 @@
 //! Text values in conditions: the allowed words of each quantity, and substring search.
 
+use crate::model::archive::ArchiveMode;
+use crate::model::archive::archiver::{ArchiverState, WalSource};
 use crate::model::basics::terms::{CommitLevel, SyncState, WalStatus};
 use crate::model::commands::closest_spelling;
 use crate::model::lessons::condition::{Comparison, Dimension, Quantity, QuantityValue};
@@ -12,6 +14,9 @@ const WORDS: &[(&str, &[&str])] = &[
     ("subscription", &["none", "streaming", "copying", "failing", "disconnected", "cut", "disabled"]),
     ("sync_state", SyncState::WORDS),
     ("slot_status", WalStatus::WORDS),
+    ("archive_mode", ArchiveMode::WORDS),
+    ("archiver", ArchiverState::WORDS),
+    ("wal_source", WalSource::WORDS),
     ("replay_paused", YES_NO),
     ("replay_paused_by", &["nobody", "person", "postgresql", "target"]),
     ("idle", YES_NO),

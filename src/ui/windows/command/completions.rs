@@ -114,6 +114,7 @@ fn argument_completions<'a>(
         ("clients", 0) => &["1", "4", "8", "16", "64"],
         ("write", 0) => &["10", "100", "1000"],
         ("heartbeat" | "auto-failover", 0) => &["on", "off"],
+        ("archive", 0) => &["on", "always", "off", "switch", "fetch", "fail", "lose", "heal", "limit"],
         ("replay", 0) => &["pause", "resume"],
         ("target", 0) => &["primary"],
         ("add", 1) => &["from", "fresh"],

@@ -1,0 +1,144 @@
+//! Lists the lab's store once it is in use, and marks it as full when the model says so.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+
+use crate::drive::{Context, Failure, Result};
+use crate::model::archive::listing::{StoreListing, StoredBackup};
+use crate::model::lab::messages::Msg;
+use crate::model::nodes::sample::Observation;
+use crate::model::{NodeName, escape_control_chars};
+use crate::observe::{skipping_interval, tick_unless_stopped};
+use crate::pg::control::Control;
+use crate::pg::{archive, sql};
+use crate::runtime::{Nodes, Provision};
+
+const LIST_INTERVAL: Duration = Duration::from_millis(250);
+/// After this time another node is asked.
+const LIST_TIMEOUT: Duration = Duration::from_secs(1);
+/// A backup that didn't change between two listings is measured again after this time.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The lab's side of its store.
+#[derive(Debug, Default)]
+pub struct StoreWatch {
+    /// Set by whatever may write to the store. Until then it isn't listed.
+    pub(in crate::drive) is_used: Arc<AtomicBool>,
+    /// Whether the model wants it marked as full.
+    is_full: AtomicBool,
+    /// Locked while the store is listed, so that listings reach the model in order.
+    known: Mutex<Known>,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    /// What the model has.
+    listing: StoreListing,
+    /// The node that answered last.
+    via: Option<NodeName>,
+    /// Each backup, and when to measure it again.
+    backups: BTreeMap<String, (StoredBackup, Instant)>,
+    is_marked_full: bool,
+}
+
+impl<R: Nodes> Context<R> {
+    /// From now on the model learns what the store contains.
+    pub(in crate::drive) fn use_store(&self) {
+        self.cluster.store.is_used.store(true, Ordering::Relaxed);
+    }
+
+    /// Lets the lab's `archive_command` fail, or work again, from the next listing on.
+    pub fn set_store_full(&self, is_full: bool) {
+        self.cluster.store.is_full.store(is_full, Ordering::Relaxed);
+    }
+}
+
+/// Lists the store while it is in use, until the lab ends.
+pub fn watch_store<R: Nodes>(lab: &Arc<Context<R>>) {
+    let lab = Arc::clone(lab);
+    tokio::spawn(async move {
+        let mut clock = skipping_interval(LIST_INTERVAL);
+        while tick_unless_stopped(&mut clock, &lab.shutdown).await {
+            let is_starting = lab.cluster.is_starting.load(Ordering::Relaxed);
+            if lab.cluster.store.is_used.load(Ordering::Relaxed)
+                && !is_starting
+                && let Err(why) = refresh(&lab).await
+            {
+                tracing::debug!(%why, "the store was not listed");
+            }
+        }
+    });
+}
+
+/// Lists the store now, and tells the model if it has changed. Returns the node that was asked; fails if none answers.
+pub async fn refresh(lab: &Context<impl Nodes>) -> Result<(NodeName, StoreListing)> {
+    lab.use_store();
+    let mut known = lab.cluster.store.known.lock().await;
+    let (store, mut names) = (lab.runtime.store_path(), lab.node_names());
+    names.sort_by_key(|name| Some(name) != known.via.as_ref());
+    for name in names {
+        let Ok(control) = lab.control_connection(&name) else { continue };
+        let Ok(Ok(listing)) = timeout(LIST_TIMEOUT, known.list(&control, &store)).await else { continue };
+        known.via = Some(name.clone());
+        known.publish(lab, listing.clone()).await;
+        let is_full = lab.cluster.store.is_full.load(Ordering::Relaxed);
+        if known.is_marked_full != is_full {
+            control.execute(&sql::archive::run_program(&archive::mark_full_script(&store, is_full))).await?;
+            known.is_marked_full = is_full;
+            wake_archivers(lab);
+        }
+        return Ok((name, listing));
+    }
+    Err(Failure("the archive is read through a server, and none answers; start one".to_owned()))
+}
+
+/// An archiver that has failed three times sleeps for a minute, or until a reload.
+fn wake_archivers(lab: &Context<impl Nodes>) {
+    for control in lab.node_names().iter().filter_map(|name| lab.control_connection(name).ok()) {
+        tokio::spawn(async move { drop(control.execute(sql::RELOAD).await) });
+    }
+}
+
+/// Empties the store of a lab without nodes.
+pub async fn empty(lab: &Context<impl Provision>) -> Result<()> {
+    let mut known = lab.cluster.store.known.lock().await;
+    lab.runtime.empty_store().await?;
+    lab.set_store_full(false);
+    known.publish(lab, StoreListing::default()).await;
+    *known = Known::default();
+    Ok(())
+}
+
+impl Known {
+    async fn list(&mut self, control: &Control, store: &str) -> Result<StoreListing> {
+        let (mut listing, names) = control.list_store(store).await?;
+        self.backups.retain(|name, _| names.contains(name));
+        for name in names {
+            let before = self.backups.get(&name).copied();
+            let backup = if let Some((backup, _)) = before.filter(|(_, due)| Instant::now() < *due) {
+                backup
+            } else {
+                let backup = control.measure_backup(store, &name).await?;
+                // pg_basebackup may wait for a checkpoint, with an empty directory.
+                let is_final = before.is_some_and(|(before, _)| before == backup) && backup.bytes > 1 << 20;
+                let due = Instant::now() + if is_final { MEASURE_INTERVAL } else { Duration::ZERO };
+                self.backups.insert(name.clone(), (backup, due));
+                backup
+            };
+            listing.backups.insert(escape_control_chars(&name), backup);
+        }
+        Ok(listing)
+    }
+
+    async fn publish(&mut self, lab: &Context<impl Nodes>, listing: StoreListing) {
+        if self.listing != listing {
+            self.listing.clone_from(&listing);
+            lab.send_to_model(Msg::Observed(Observation::Store(Box::new(listing)))).await;
+        }
+    }
+}

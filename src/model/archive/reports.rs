@@ -1,0 +1,209 @@
+//! Follows samples, logs and listings, and reports what they show of the archive: in the journal once, and as warnings while it lasts.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::archive::archiver::{ArchiverState, BEHIND_FILES, CommandKind};
+use crate::model::archive::listing::Hole;
+use crate::model::archive::restorable;
+use crate::model::archive::segment::Segment;
+use crate::model::basics::text::{count_with_noun, format_bytes, singular_or_plural};
+use crate::model::commands::{LabCommand, requests};
+use crate::model::lab::journal::{Actor, Tone};
+use crate::model::lab::messages::Effect;
+use crate::model::nodes::sample::{LogLine, Sample};
+use crate::model::{Group, Model, ModelMut, Node, NodeName};
+
+/// A backlog is reported again each time that it has grown by this factor.
+const GROWTH_FACTOR: u64 = 4;
+
+/// What the journal last reported about the archive's contents.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct ReportedArchive {
+    /// The first segment of each hole.
+    holes: Vec<Segment>,
+    foreign_timeline: Option<u32>,
+}
+
+/// Follows a node's new sample; `before` is the previous one.
+pub(in crate::model) fn follow_sample(model: &mut ModelMut, name: &NodeName, before: Option<&Sample>) {
+    if model.primary.as_ref() == Some(name) && model.has_archive() {
+        restorable::record_primary_sample(model);
+    }
+    let Some(node) = model.node(name) else { return };
+    if node.archiver().is_none() && node.archive.is_unused() {
+        return;
+    }
+    let streams = node.archive.is_fetching && model.view().is_receiving_stream(node);
+    let counters = |sample: &Sample| (sample.start_epoch_us, sample.role, sample.archiver.as_ref().map(|a| a.archived));
+    let is_stuck = node.archiver().is_some_and(|archiver| archiver.waiting > 0)
+        && before.map(counters) == node.sample.as_ref().map(counters);
+    let now = model.shared.now;
+    let Some(node) = model.node_mut(name) else { return };
+    node.archive.waits_since = is_stuck.then(|| node.archive.waits_since.unwrap_or(now));
+    node.archive.is_fetching &= !streams;
+    if let Some((tone, text)) = describe_archiver_change(node) {
+        model.log(Actor::Lab, tone, text);
+    }
+}
+
+fn describe_archiver_change(node: &mut Node) -> Option<(Tone, String)> {
+    let (state, name) = (node.archiver_state()?, node.name.clone());
+    let Some(archiver) = node.archiver().filter(|_| state.is_warning()).cloned() else {
+        let was_reported = node.archive.reported.take().is_some();
+        return (was_reported && state == ArchiverState::Working)
+            .then(|| (Tone::Good, format!("{name} archives again")));
+    };
+    let is_known = |(known, waiting): (ArchiverState, u64)| {
+        (known == state || state == ArchiverState::Behind)
+            && archiver.waiting < (waiting * GROWTH_FACTOR).max(BEHIND_FILES)
+    };
+    if node.archive.reported.is_some_and(is_known) {
+        return None;
+    }
+    node.archive.reported = Some((state, archiver.waiting));
+    let kept = format!("its pg_wal grows, and keeps {} that the archive lacks", format_bytes(archiver.waiting_bytes));
+    Some(match (state, archiver.failing_file) {
+        (ArchiverState::Failing, Some(file)) => {
+            (Tone::Bad, format!("{name} can't archive {file}: {kept}. Commits continue; the log of {name} says why"))
+        }
+        (ArchiverState::Stalled, _) => (
+            Tone::Warn,
+            format!(
+                "archiving on {name} is stalled: {kept}. Check whether archive_command is empty, hangs or isn't found"
+            ),
+        ),
+        _ => (Tone::Warn, format!("{name} writes WAL faster than it archives: {kept}")),
+    })
+}
+
+/// Only a server's log says that it reads from an archive.
+pub(in crate::model) fn follow_log(model: &mut ModelMut, name: &NodeName, lines: &[LogLine]) {
+    let restored = |line: &LogLine| {
+        line.text.strip_prefix("restored log file \"")?.strip_suffix("\" from archive")?.parse::<Segment>().ok()
+    };
+    let count = lines.iter().filter_map(restored).count() as u64;
+    let Some(node) = model.node_mut(name).filter(|_| count > 0) else { return };
+    node.archive.fetched += count;
+    let is_news = !std::mem::replace(&mut node.archive.is_fetching, true);
+    if is_news && node.upstream.is_some() {
+        model.log(Actor::Lab, Tone::Plain, format!("{name} gets WAL from the archive, by its restore_command"));
+    }
+}
+
+/// Reports what has changed in the store, and enforces its limit.
+pub(in crate::model) fn check_store(model: &mut ModelMut) -> Vec<Effect> {
+    if model.archive.is_unused() || model.shared.is_resetting() {
+        return Vec::new();
+    }
+    report_holes(model);
+    let foreign = model.view().foreign_archive_timeline();
+    if std::mem::replace(&mut model.archive.reported.foreign_timeline, foreign) != foreign
+        && let Some(id) = foreign
+    {
+        let text = format!(
+            "the archive has a timeline {id} that isn't the primary's. A restore follows the newest timeline, unless \
+             recovery_target_timeline names another"
+        );
+        model.log(Actor::Lab, Tone::Warn, text);
+    }
+    enforce_limit(model)
+}
+
+fn report_holes(model: &mut ModelMut) {
+    let holes = model.unplanned_holes();
+    let known = std::mem::replace(&mut model.archive.reported.holes, holes.iter().map(|hole| hole.first).collect());
+    for Hole { first, count } in holes.iter().filter(|hole| !known.contains(&hole.first)) {
+        let text = format!(
+            "the archive has a hole: {} {} missing, from {first} on. A restore stops there without an error; a new base \
+             backup starts behind it",
+            count_with_noun(*count, "segment"),
+            singular_or_plural(*count, "is", "are")
+        );
+        model.log(Actor::Lab, Tone::Bad, text);
+    }
+    if !known.is_empty() && model.archive.store.holes().is_empty() {
+        model.log(Actor::Lab, Tone::Good, "the archive has no hole any more");
+    }
+}
+
+fn enforce_limit(model: &mut ModelMut) -> Vec<Effect> {
+    let why = model.view().why_store_is_full();
+    if std::mem::replace(&mut model.archive.is_full, why.is_some()) == why.is_some() {
+        return Vec::new();
+    }
+    let mut effects = vec![Effect::StoreFull(why.is_some())];
+    let Some(why) = why else {
+        model.log(Actor::Lab, Tone::Good, "the archive has space again");
+        return effects;
+    };
+    model.log(Actor::Lab, Tone::Bad, format!("the archive is full, so archiving fails: {why}"));
+    if model.heartbeat && model.primary_node().and_then(Node::archiver).is_some_and(|archiver| archiver.has_timeout) {
+        model.log(
+            Actor::Lab,
+            Tone::Warn,
+            "with archive_timeout the heartbeat alone would fill the disk: it is turned off",
+        );
+        effects.extend(requests::run_lab_issued_command(model, LabCommand::Heartbeat(false).into()));
+    }
+    effects
+}
+
+impl Group {
+    /// The holes that aren't only segments of `archive lose`, which are faults.
+    fn unplanned_holes(&self) -> Vec<Hole> {
+        let store = &self.archive.store;
+        let is_lost = |Hole { first, count }: &Hole| {
+            (first.number..first.number + count).all(|number| store.lost.contains(&Segment { number, ..*first }))
+        };
+        store.holes().into_iter().filter(|hole| !is_lost(hole)).collect()
+    }
+}
+
+impl Model<'_> {
+    /// The archive's newest timeline, if it is newer than the primary's, or another one with the same number.
+    pub fn foreign_archive_timeline(self) -> Option<u32> {
+        let (&id, newest) = self.archive.store.timelines.last_key_value()?;
+        let fork = newest.history.last()?.1;
+        // The history file of a promotion may be archived before a sample shows that.
+        let is_settled = self.active_handover().is_none() && self.seen_promotion.is_none();
+        let primary = self.primary_node().filter(|node| is_settled && node.accepts_writes())?;
+        let (own, own_fork) = (primary.sample.as_ref()?.timeline, primary.setup()?.fork);
+        (id > own || (id == own && own_fork != Some(fork))).then_some(id)
+    }
+
+    /// What is wrong with archiving now, besides injected faults: short texts for the header.
+    pub fn archive_warnings(self) -> Vec<String> {
+        let of_node = |node: &Node| {
+            let (state, archiver) = (node.archiver_state().filter(|state| state.is_warning())?, node.archiver()?);
+            let (name, kept) = (&node.name, format_bytes(archiver.waiting_bytes));
+            Some(match (archiver.command, state) {
+                (CommandKind::Broken, _) => format!("pg_wal of {name} +{kept}"),
+                (_, ArchiverState::Failing) => format!("{name} can't archive: pg_wal +{kept}"),
+                _ => format!("archiving on {name} is {state}: pg_wal +{kept}"),
+            })
+        };
+        let full = self.archive.is_full.then(|| "the archive is full".to_owned());
+        // A base backup behind a hole has made it harmless for the latest state.
+        let stops_restore = || self.restorable().is_none_or(|restorable| restorable.ends_at_hole);
+        let hole =
+            (!self.archive.reported.holes.is_empty() && stops_restore()).then(|| "hole in the archive".to_owned());
+        let foreign = self.archive.reported.foreign_timeline.map(|id| format!("foreign timeline {id} in the archive"));
+        full.into_iter().chain(self.nodes.iter().filter_map(of_node)).chain(hole).chain(foreign).collect()
+    }
+
+    /// The archive's contents and how far they restore, in a sentence.
+    pub fn describe_archive(self) -> String {
+        let store = &self.archive.store;
+        let contents = format!(
+            "the archive has {} and there {} {}, together {} of {}",
+            count_with_noun(store.segment_count(), "segment"),
+            singular_or_plural(store.backups.len() as u64, "is", "are"),
+            count_with_noun(store.backups.len() as u64, "base backup"),
+            format_bytes(store.total_bytes()),
+            format_bytes(self.archive.limit_bytes())
+        );
+        let reach = self.restorable().map(|restorable| restorable.describe());
+        reach.into_iter().chain([contents]).collect::<Vec<_>>().join("; ")
+    }
+}

@@ -1,0 +1,277 @@
+//! `archive`: the lab's WAL archive, its faults, and standbys that read from it.
+
+use crate::model::archive::archiver::CommandKind;
+use crate::model::archive::segment::Segment;
+use crate::model::archive::{ArchiveMode, ONE_GROUP_ONLY};
+use crate::model::basics::text::{format_bytes, joined};
+use crate::model::basics::units::{SIZES, parse_quantity};
+use crate::model::commands::CommandOrigin;
+use crate::model::commands::action::Action;
+use crate::model::commands::checks::{require_node, require_primary, require_running, require_stable_topology};
+use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope};
+use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::model::commands::syntax::spellings;
+use crate::model::lab::journal::Tone;
+use crate::model::lab::messages::{Effect, OpOutput};
+use crate::model::{Fault, Model, ModelMut, Node, NodeName};
+
+/// A command about the WAL archive.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ArchiveCommand {
+    Status,
+    Mode(ArchiveMode),
+    Switch,
+    /// Gives a standby the lab's `restore_command`, or (false) takes it away.
+    Fetch(NodeName, bool),
+    /// Of this node, or of the primary.
+    Fail(Option<NodeName>),
+    /// This segment, or the newest.
+    Lose(Option<Segment>),
+    HealNode(NodeName),
+    HealSegment(Segment),
+    /// The store's size limit, in bytes.
+    Limit(u64),
+}
+
+/// What `drive` does for an [`ArchiveCommand`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ArchiveAction {
+    /// Changes the lab's settings. Each node comes with whether its command stays broken.
+    Configure(ArchiveMode, Vec<(NodeName, bool)>),
+    /// Gives a node the broken `archive_command` (true), or the working one.
+    SetBroken(NodeName, bool),
+    Switch(NodeName),
+    /// `upstream` is where the standby's slot is lost, if it is.
+    Fetch {
+        standby: NodeName,
+        on: bool,
+        upstream: Option<NodeName>,
+    },
+    Lose(Option<Segment>),
+    PutBack(Segment),
+}
+
+use ArchiveCommand as C;
+
+spellings! {
+    ArchiveCommand;
+    "archive" "[on | always | off | switch | fetch NODE [off] | fail [NODE] | lose [SEGMENT] | heal NODE | heal SEGMENT | limit SIZE]" "the WAL archive: set archive_mode, end a segment, let a standby read from it, or inject a fault; alone, what it has" by parse_limit:
+        [] => Status;
+        [mode] => Mode(mode);
+        ["switch"] => Switch;
+        ["fetch" node] => Fetch(node, true);
+        ["fetch" node "off"] => Fetch(node, false);
+        ["fail"] => Fail(None);
+        ["fail" node] => Fail(Some(node));
+        ["lose"] => Lose(None);
+        ["lose" segment] => Lose(Some(segment));
+        ["heal" segment] => HealSegment(segment);
+        ["heal" node] => HealNode(node);
+    display {
+        Self::Limit(bytes) => ("archive limit {}MB", bytes >> 20),
+    }
+}
+
+/// A limit has whole megabytes, and at least one.
+fn parse_limit(args: &str) -> Option<C> {
+    let bytes = parse_quantity(args.strip_prefix("limit ")?.trim(), SIZES)? >> 20 << 20;
+    (bytes > 0).then_some(C::Limit(bytes))
+}
+
+impl C {
+    pub(super) fn facts(&self) -> CommandFacts {
+        let facts = match self {
+            Self::Status => CommandFacts { read_only: true, ..CommandFacts::default() },
+            Self::Mode(_) | Self::Fail(None) => CommandFacts { needs_engine: true, ..CommandFacts::default() },
+            Self::Fail(Some(node)) | Self::HealNode(node) => {
+                CommandFacts { needs_engine: true, ..CommandFacts::naming_nodes(&[node]) }
+            }
+            Self::Fetch(node, _) => {
+                CommandFacts { validated_against: NodeScope::Named, ..CommandFacts::naming_nodes(&[node]) }
+            }
+            Self::Switch | Self::Lose(_) | Self::HealSegment(_) | Self::Limit(_) => CommandFacts::default(),
+        };
+        CommandFacts { scope: CommandScope::Lab, ..facts }
+    }
+
+    /// What a DBA would type; see `Command::by_hand`.
+    pub(super) fn by_hand(&self, primary: &str) -> Option<String> {
+        const COPY: &str = "test ! -f /archive/%f && cp %p /archive/%f";
+        const OR_EQUAL: &str = " || cmp %p /archive/%f";
+        let set_command = |name: &str, value: &str| format!("ALTER SYSTEM SET {name} = '{value}';");
+        Some(match self {
+            Self::Status => format!("on {primary}: `SELECT * FROM pg_stat_archiver;`"),
+            Self::Mode(ArchiveMode::Off) => {
+                "on each server: `ALTER SYSTEM SET archive_mode = off;` Then restart".to_owned()
+            }
+            Self::Mode(mode) => format!(
+                "on each server: `ALTER SYSTEM SET archive_mode = {mode}; {}` Then restart",
+                set_command(
+                    "archive_command",
+                    &format!("{COPY}{}", if *mode == ArchiveMode::Always { OR_EQUAL } else { "" })
+                )
+            ),
+            Self::Switch => format!("on {primary}: `SELECT pg_switch_wal();`"),
+            Self::Fetch(node, on) => {
+                let command = set_command("restore_command", if *on { "cp /archive/%f %p" } else { "" });
+                format!("on {node}: `{command} SELECT pg_reload_conf();`")
+            }
+            Self::Fail(node) => format!(
+                "on {}: `{} SELECT pg_reload_conf();`",
+                node.as_ref().map_or(primary, NodeName::as_str),
+                set_command("archive_command", "false")
+            ),
+            Self::Lose(segment) => {
+                format!("in the archive: `rm {}`", segment.map_or_else(|| "SEGMENT".to_owned(), |s| s.to_string()))
+            }
+            Self::HealNode(node) => format!("on {node}: fix `archive_command`, then `SELECT pg_reload_conf();`"),
+            Self::HealSegment(_) | Self::Limit(_) => return None,
+        })
+    }
+}
+
+impl CommandHandler for C {
+    fn validate(&self, model: Model) -> ValidationResult {
+        if model.shared.group_names.len() > 1 {
+            return Err(ONE_GROUP_ONLY.to_owned());
+        }
+        let is_setup =
+            matches!(self, Self::Mode(ArchiveMode::On | ArchiveMode::Always) | Self::Limit(_) | Self::Fetch(_, false));
+        if !is_setup && !model.has_archive() {
+            return Err("archiving is off; `archive on` turns it on".to_owned());
+        }
+        let require_fault = |fault: Fault, why: String| model.faults().contains(&fault).then_some(()).ok_or(why);
+        match self {
+            Self::Status | Self::Limit(_) | Self::Lose(_) => Ok(()),
+            Self::Mode(_) => require_stable_topology(model),
+            Self::Switch => require_primary(model.primary_node()),
+            Self::Fetch(name, true) if require_node(model, name)?.is_primary() => {
+                Err(format!("{name} is a primary: only a server in recovery reads from the archive"))
+            }
+            Self::Fetch(name, _) => require_running(model, name),
+            Self::Fail(name) => validate_fail(model, name.as_ref()),
+            // A dry run has no samples that would show these faults.
+            Self::HealNode(_) | Self::HealSegment(_) if model.nodes.iter().all(|node| node.setup().is_none()) => Ok(()),
+            Self::HealNode(name) => require_fault(
+                Fault::ArchiveFails(name.clone()),
+                format!("the lab has not broken the archive_command of {name}"),
+            ),
+            Self::HealSegment(segment) => {
+                require_fault(Fault::SegmentLost(*segment), format!("`archive lose` has not taken {segment}"))
+            }
+        }
+    }
+
+    fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
+        let primary = model.primary.clone().ok_or("there is no primary; promote a standby first");
+        let action = match self.clone() {
+            Self::Status => return Ok(Started::Immediate(model.view().describe_archive(), Vec::new())),
+            Self::Limit(bytes) => {
+                model.archive.limit = Some(bytes);
+                let text = format!("the archive and the backups may take {}", format_bytes(bytes));
+                return Ok(Started::Immediate(text, Vec::new()));
+            }
+            Self::Mode(mode) => {
+                let with_fault = |node: &Node| (node.name.clone(), node.archive_command() == Some(CommandKind::Broken));
+                let copies = model.nodes.iter().filter(|node| model.has_own_system_identifier(node));
+                ArchiveAction::Configure(mode, copies.map(with_fault).collect())
+            }
+            Self::Switch => ArchiveAction::Switch(primary?),
+            Self::Fetch(standby, on) => {
+                let slot = model.node(&standby).and_then(|node| model.slot_of(node));
+                let lost = slot.filter(|slot| on && slot.is_lost() && slot.fresh && slot.row.name == standby.as_str());
+                ArchiveAction::Fetch { standby, on, upstream: lost.map(|slot| slot.on) }
+            }
+            Self::Fail(node) => ArchiveAction::SetBroken(node.map_or(primary, Ok)?, true),
+            Self::HealNode(node) => ArchiveAction::SetBroken(node, false),
+            Self::Lose(segment) => ArchiveAction::Lose(segment),
+            Self::HealSegment(segment) => ArchiveAction::PutBack(segment),
+        };
+        Ok(Started::Work(Action::Archive(action)))
+    }
+
+    fn on_success(&self, model: &mut ModelMut, _: &Completed<'_>) -> Vec<Effect> {
+        if let Self::Mode(mode) = self {
+            model.archive.mode = *mode;
+        }
+        // No sample shows the repair on a node that is down.
+        if let Self::HealNode(name) = self
+            && let Some(archiver) = model.node_mut(name).and_then(|node| node.sample.as_mut()?.archiver.as_mut())
+        {
+            archiver.command = CommandKind::Lab;
+        }
+        Vec::new()
+    }
+
+    fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
+        let reach = || model.restorable().map_or(String::new(), |restorable| format!(": {}", restorable.describe()));
+        match (self, ended.outcome) {
+            (Self::Mode(mode), _) => describe_mode(model, *mode),
+            (Self::Switch, OpOutput::Segment(segment, None)) => {
+                (Tone::Good, format!("{segment} is archived{}", reach()))
+            }
+            (Self::Switch, OpOutput::Segment(segment, Some(why))) => {
+                (Tone::Warn, format!("{segment} is complete, but {why}"))
+            }
+            (Self::Lose(_), OpOutput::Segment(segment, _)) => {
+                (Tone::Warn, format!("{segment} is gone from the archive, and no server notices{}", reach()))
+            }
+            (Self::Fetch(node, true), _) => {
+                (Tone::Plain, format!("{node} has a restore_command: it reads from the archive what it can't stream"))
+            }
+            (Self::Fetch(node, false), _) => (Tone::Plain, format!("{node} has no restore_command any more")),
+            (Self::Fail(node), _) => {
+                let node = node.as_ref().or(model.primary.as_ref()).map_or("the primary", NodeName::as_str);
+                (
+                    Tone::Warn,
+                    format!("the archive_command of {node} fails from now on: completed segments stay in its pg_wal"),
+                )
+            }
+            (Self::HealNode(node), _) => (Tone::Good, format!("{node} has the lab's archive_command again")),
+            (Self::HealSegment(segment), _) => {
+                (Tone::Good, format!("{segment} is back in the archive; the lab had kept a copy"))
+            }
+            (Self::Status | Self::Limit(_) | Self::Switch | Self::Lose(_), _) => (Tone::Plain, "done".to_owned()),
+        }
+    }
+}
+
+fn validate_fail(model: Model, name: Option<&NodeName>) -> ValidationResult {
+    let name = name.or(model.primary.as_ref()).ok_or("there is no primary; name a node")?;
+    require_running(model, name)?;
+    let node = require_node(model, name)?;
+    match node.archive_command() {
+        Some(CommandKind::Broken) => Err(format!("archiving on {name} already fails")),
+        Some(CommandKind::Other) => {
+            Err(format!("{name} has an archive_command of its own, which the lab leaves alone"))
+        }
+        None if node.setup().is_some() => {
+            Err(format!("archive_mode is off on {name}; `archive on`, then `restart {name}`"))
+        }
+        Some(CommandKind::Lab) | None => Ok(()),
+    }
+}
+
+/// Says which servers need a restart, and which have settings that override the lab's.
+fn describe_mode(model: Model, mode: ArchiveMode) -> (Tone, String) {
+    let names = |is_wanted: &dyn Fn(&Node) -> bool| -> Vec<&NodeName> {
+        let running = model.group.nodes.iter().filter(|node| !node.is_down() && model.has_own_system_identifier(node));
+        running.filter(|node| is_wanted(node)).map(|node| &node.name).collect()
+    };
+    let pending = names(&|node| node.archive_mode() != mode);
+    let own = names(&|node| !mode.is_off() && node.archive_command() == Some(CommandKind::Other));
+    let restarts = joined(pending.iter().map(|name| format!("`restart {name}`")), ", ");
+    let text = if pending.is_empty() {
+        format!("archive_mode = {mode} is in force")
+    } else {
+        format!("archive_mode = {mode} takes effect only when a server starts: {restarts}")
+    };
+    if own.is_empty() {
+        return (Tone::Plain, text);
+    }
+    let own = joined(own, ", ");
+    (
+        Tone::Warn,
+        format!("{text}. On {own} your own archive_command overrides the lab's: ALTER SYSTEM RESET removes it"),
+    )
+}

@@ -1,0 +1,85 @@
+//! Samples a server's archiver, and lists the store through a server.
+
+use tokio_postgres::Row;
+
+use crate::model::archive::ArchiveMode;
+use crate::model::archive::archiver::ArchiverSample;
+use crate::model::archive::listing::{StoreListing, StoredBackup};
+use crate::model::archive::segment::{SEGMENT_BYTES, Segment};
+use crate::model::escape_control_chars;
+use crate::pg::archive::command_kind;
+use crate::pg::control::sample::column_value;
+use crate::pg::control::session::ControlSession;
+use crate::pg::control::setup::parse_history_line;
+use crate::pg::control::{Control, ControlError};
+use crate::pg::sql::archive;
+use crate::runtime::{ARCHIVE_DIR, BACKUPS_DIR};
+
+/// With `archive_mode = off` the server isn't asked.
+pub(super) async fn sample_archiver(
+    session: &ControlSession,
+    mode: ArchiveMode,
+) -> Result<Option<ArchiverSample>, ControlError> {
+    if mode.is_off() {
+        return Ok(None);
+    }
+    let row = session.client.query_one(session.archiver_statement().await?, &[]).await?;
+    let count = |column| column_value::<i64>(&row, column).map(i64::cast_unsigned);
+    Ok(Some(ArchiverSample {
+        mode,
+        command: command_kind(column_value(&row, 0)?),
+        has_timeout: column_value(&row, 1)?,
+        archived: count(2)?,
+        failed: count(3)?,
+        failing_file: column_value::<Option<&str>>(&row, 4)?.map(escape_control_chars),
+        waiting: count(5)?,
+        waiting_bytes: count(6)?,
+    }))
+}
+
+impl Control {
+    /// The archive in the store at this path, without backups; and the names of the backups, which aren't safe for a terminal.
+    pub async fn list_store(&self, store: &str) -> Result<(StoreListing, Vec<String>), ControlError> {
+        let (mut listing, mut backups) = (StoreListing::default(), Vec::new());
+        for row in self.query_rows(&archive::list_store(store)).await? {
+            let name: &str = column_value(&row, 1)?;
+            match column_value::<&str>(&row, 0)? {
+                ARCHIVE_DIR => add_archived_file(&mut listing, name, &row)?,
+                BACKUPS_DIR => backups.push(name.to_owned()),
+                _ => listing.lost.extend(name.parse::<Segment>()),
+            }
+        }
+        listing.lost.sort_unstable();
+        Ok((listing, backups))
+    }
+
+    /// Reads the size of every file of a base backup: that takes some milliseconds.
+    pub async fn measure_backup(&self, store: &str, name: &str) -> Result<StoredBackup, ControlError> {
+        let rows = self.query_rows(&archive::measure_backup(store, name)).await?;
+        let Some(row) = rows.first() else { return Ok(StoredBackup::default()) };
+        let label = String::from_utf8_lossy(column_value::<Option<&[u8]>>(row, 1)?.unwrap_or_default());
+        // START WAL LOCATION: 0/200028 (file 000000010000000000000002)
+        let start = label.split_once("(file ").and_then(|(_, rest)| rest.split(')').next()?.parse().ok());
+        Ok(StoredBackup { bytes: column_value::<i64>(row, 0)?.cast_unsigned(), start })
+    }
+
+    async fn query_rows(&self, query: &str) -> Result<Vec<Row>, ControlError> {
+        self.with_shared_session(async |session| Ok(session.client.query(query, &[]).await?)).await
+    }
+}
+
+/// Files whose names begin with a dot are being written, and aren't counted.
+fn add_archived_file(listing: &mut StoreListing, name: &str, row: &Row) -> Result<(), ControlError> {
+    if let Ok(segment) = name.parse() {
+        listing.add_segment(segment);
+        listing.wal_bytes += SEGMENT_BYTES;
+    } else if !name.starts_with('.') {
+        listing.wal_bytes += column_value::<Option<i64>>(row, 2)?.unwrap_or(0).cast_unsigned();
+    }
+    let timeline = name.strip_suffix(".history").and_then(|digits| u32::from_str_radix(digits, 16).ok());
+    if let Some((timeline, text)) = timeline.zip(column_value::<Option<&[u8]>>(row, 3)?) {
+        let history = String::from_utf8_lossy(text).lines().filter_map(parse_history_line).collect();
+        listing.timelines.entry(timeline).or_default().history = history;
+    }
+    Ok(())
+}

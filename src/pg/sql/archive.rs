@@ -1,0 +1,57 @@
+//! SQL about the WAL archive. The store is read through a server, which works wherever the nodes run. `store` is its path there.
+
+use crate::model::archive::segment::Segment;
+use crate::pg::archive::LOST_DIR;
+use crate::pg::quote::literal;
+use crate::runtime::{ARCHIVE_DIR, BACKUPS_DIR};
+
+/// One row for an [`ArchiverSample`](crate::model::archive::archiver::ArchiverSample).
+pub const ARCHIVER: &str = "\
+SELECT current_setting('archive_command'), current_setting('archive_timeout') <> '0', a.archived_count, a.failed_count,
+    CASE WHEN a.last_failed_time > coalesce(a.last_archived_time, '-infinity') THEN a.last_failed_wal END,
+    r.files, r.segments * pg_size_bytes(current_setting('wal_segment_size'))
+FROM pg_stat_get_archiver() a,
+    (SELECT count(*) AS files, count(*) FILTER (WHERE name NOT LIKE '%.history.%' AND name NOT LIKE '%.backup.%') AS segments
+        FROM pg_ls_dir('pg_wal/archive_status') name WHERE name LIKE '%.ready') r";
+
+/// Ends the current segment, and returns the name of the last complete one (manual, "Backup Control Functions").
+pub const SWITCH_WAL: &str = "SELECT pg_walfile_name(pg_switch_wal() - 1)";
+
+/// A row while this segment waits to be archived.
+pub fn is_waiting(segment: Segment) -> String {
+    format!("SELECT size FROM pg_stat_file('pg_wal/archive_status/{segment}.ready', true) WHERE size IS NOT NULL")
+}
+
+/// A row for each entry of the store's directories: the directory, the name, and for what isn't a segment of the archive, its size. A history
+/// file comes with its text. What is removed meanwhile causes no error.
+pub fn list_store(store: &str) -> String {
+    let store = literal(store);
+    format!(
+        "SELECT dir, name, \
+             CASE WHEN dir = '{ARCHIVE_DIR}' AND name !~ '^[0-9A-F]{{24}}$' THEN (pg_stat_file(path, true)).size END, \
+             CASE WHEN dir = '{ARCHIVE_DIR}' AND name LIKE '________.history' THEN pg_read_binary_file(path, 0, 65536, true) END \
+         FROM unnest(ARRAY['{ARCHIVE_DIR}', '{BACKUPS_DIR}', '{LOST_DIR}']) dir, pg_ls_dir({store} || '/' || dir, true, false) name, \
+             concat({store}, '/', dir, '/', name) path"
+    )
+}
+
+/// The size of a base backup, and its `backup_label` if it is complete: `pg_basebackup` copies `pg_control` last. The depth is limited,
+/// because links are followed.
+pub fn measure_backup(store: &str, name: &str) -> String {
+    let path = literal(&format!("{store}/{BACKUPS_DIR}/{name}"));
+    format!(
+        "WITH RECURSIVE tree AS (\
+             SELECT {path}::text AS path, size, isdir, 0 AS depth FROM pg_stat_file({path}, true) \
+             UNION ALL SELECT t.path || '/' || name, s.size, s.isdir, t.depth + 1 \
+             FROM tree t, pg_ls_dir(CASE WHEN t.isdir AND t.depth < 4 THEN t.path END, true, false) name, \
+                 pg_stat_file(t.path || '/' || name, true) s) \
+         SELECT coalesce(sum(size), 0)::bigint, \
+             CASE WHEN bool_or(path = {path} || '/global/pg_control') THEN pg_read_binary_file({path} || '/backup_label', 0, 4096, true) END \
+         FROM tree"
+    )
+}
+
+/// Runs a line of `sh` as the server's user, also on a standby (manual, COPY). It fails unless the exit code is 0.
+pub fn run_program(script: &str) -> String {
+    format!("COPY (SELECT WHERE false) TO PROGRAM {}", literal(script))
+}
