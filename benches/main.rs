@@ -13,6 +13,9 @@ mod env;
 mod failover;
 mod first_start;
 mod frame;
+mod grade;
+#[path = "../tests/support/hand_ins.rs"]
+mod hand_ins;
 #[path = "../tests/support/models/mod.rs"]
 mod models;
 #[path = "../tests/support/pgserver.rs"]
@@ -31,13 +34,14 @@ use std::process::ExitCode;
 
 type Run = fn() -> ExitCode;
 
-const BENCHES: [(&str, Run); 13] = [
+const BENCHES: [(&str, Run); 14] = [
     ("bring_up", bring_up::run),
     ("check", check::run),
     ("diff", diff::run),
     ("failover", failover::run),
     ("first_start", first_start::run),
     ("frame", frame::run),
+    ("grade", grade::run),
     ("readers", readers::run),
     ("relay", relay::run),
     ("scrub", scrub::run),

@@ -130,10 +130,9 @@ async fn run(cli: Cli) -> Result<u8> {
             open_lab_then_start_screen(common, spec, &RunMode { reports, keep, ..RunMode::from_args(common, headless) })
                 .await
         }
-        CliCommand::Play { lesson, solution, headless, reports, keep } => {
-            let spec = LabSpec::lesson_with_solution(common, &common.open_course()?.resolve(&lesson)?, solution)?;
-            open_lab_then_start_screen(common, spec, &RunMode { reports, keep, ..RunMode::from_args(common, headless) })
-                .await
+        CliCommand::Play { lesson, solution, headless, reports, keep, homework } => {
+            let mode = RunMode { reports, keep, ..RunMode::from_args(common, headless) };
+            cmd::homework::play(common, &common.open_course()?.resolve(&lesson)?, solution, &mode, homework).await
         }
         CliCommand::Class { lessons, length, headless } => class::run(common, &lessons, length, headless).await,
         CliCommand::Course { dir, lessons, from } => course::run(common, &dir, &lessons, from.as_deref()).await,
@@ -143,6 +142,8 @@ async fn run(cli: Cli) -> Result<u8> {
         CliCommand::Replay { recording, headless, reports } => {
             replay::run(common, recording, &RunMode { reports, ..RunMode::from_args(common, headless) }).await
         }
+        CliCommand::StudentCopy(args) => cmd::homework::write_student_copy(common, &args),
+        CliCommand::Grade(args) => cmd::grade::run(common, &args),
         CliCommand::Export(args) => export::run(common, &args),
         CliCommand::Price { standbys, topology } => {
             price::run(common, resolve_topology(topology.as_deref(), standbys)?).await

@@ -14,12 +14,14 @@ use crate::ui::Shade;
 
 mod exam;
 mod help;
+mod homework;
 mod shell;
 mod testdb;
 mod values;
 
 pub use exam::{ExamArgs, ExamLimits};
 pub use help::{build_clap_command, lab_commands_help, unused_options_warning};
+pub use homework::{GradeArgs, GradesFormat, HandInArgs, StudentCopyArgs};
 pub use shell::ShellArgs;
 pub use testdb::TestdbArgs;
 use values::{
@@ -249,6 +251,8 @@ pub enum CliCommand {
         /// Leave the servers running at the end.
         #[arg(long)]
         keep: bool,
+        #[command(flatten)]
+        homework: HandInArgs,
     },
     /// Play several lessons in sequence, with a class timer.
     ///
@@ -284,6 +288,10 @@ pub enum CliCommand {
         #[arg(long, value_name = "DIR")]
         from: Option<PathBuf>,
     },
+    /// Write a lesson without its solutions and notes, for homework.
+    StudentCopy(StudentCopyArgs),
+    /// Grade a folder of hand-ins; needs no servers.
+    Grade(GradeArgs),
     /// Replay a recording; needs neither Docker nor PostgreSQL.
     Replay {
         /// A file, or the number or name of a lesson with a built-in recording; default: the latest recording.

@@ -8,7 +8,7 @@
 //! - `main`, [`cli`], [`app`]: read the arguments, connect the tasks, one event loop for the screen and for plain lines
 //! - [`observe`], [`workload`], [`drive`]: sample the servers, write and read, execute effects
 //! - [`runtime`], [`relay`], [`pg`]: containers or processes; TCP links with faults; SQL, config files, wire protocol
-//! - [`ui`], [`scenario`], [`report`], [`recording`], [`chaos`], [`exam`]: pure; a model in, a picture, a text or commands out
+//! - [`ui`], [`scenario`], [`report`], [`recording`], [`chaos`], [`exam`], [`homework`]: pure; a model in, a picture, a text or commands out
 //! - [`keys`]: key names, and the requests that keys send to the app
 //! - [`model`]: the lab's state, and the only function that changes it
 
@@ -17,6 +17,7 @@ pub mod chaos;
 pub mod cli;
 pub mod drive;
 pub mod exam;
+pub mod homework;
 pub mod keys;
 pub mod model;
 pub mod observe;

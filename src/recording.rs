@@ -16,6 +16,7 @@ use crate::model::Stamp;
 use crate::model::lab::messages::Msg;
 
 pub mod as_scenario;
+pub mod bounded;
 pub mod format_1;
 pub mod keyframes;
 pub mod shipped;
@@ -215,7 +216,11 @@ fn compress(text: &[u8], level: Compression) -> Vec<u8> {
 
 /// Decompresses the member at the start of `bytes`, and also returns its compressed length.
 fn decompress(bytes: &[u8]) -> std::io::Result<(Vec<u8>, usize)> {
-    let mut decoder = GzDecoder::new(bytes).take(MAX_UNCOMPRESSED_BYTES);
+    decompress_at_most(bytes, MAX_UNCOMPRESSED_BYTES)
+}
+
+fn decompress_at_most(bytes: &[u8], limit: u64) -> std::io::Result<(Vec<u8>, usize)> {
+    let mut decoder = GzDecoder::new(bytes).take(limit);
     let mut text = Vec::new();
     decoder.read_to_end(&mut text)?;
     if decoder.limit() == 0 {

@@ -6,8 +6,10 @@ pub mod eject;
 pub mod exam;
 mod format;
 mod from_lab;
+pub mod grades;
 pub(crate) mod html;
 mod junit;
+pub mod learner;
 mod markdown;
 pub(crate) mod markup;
 mod sections;
@@ -33,6 +35,9 @@ pub struct Report {
     pub replab: String,
     /// The lesson, if one was played.
     pub scenario: Option<String>,
+    /// What the learner did; none in a headless run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub learner: Option<learner::LearnerReport>,
     /// "sound", "unknown" or "broken".
     pub verdict: String,
     /// The sentences that explain the verdict.

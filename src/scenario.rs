@@ -25,6 +25,7 @@ mod schema;
 mod settings;
 mod spanned;
 mod steps;
+mod student_copy;
 mod table;
 mod tree;
 mod vars;
@@ -32,6 +33,7 @@ mod vars;
 pub use diagnostic::{Diagnostic, Diagnostics, Severity};
 pub use edition::Edition;
 pub use schema::lesson_json_schema;
+pub use student_copy::StudentCopy;
 
 /// A lesson, ready to open a lab with.
 #[derive(Clone, Debug, PartialEq)]
@@ -125,9 +127,11 @@ pub enum Consent {
 }
 
 impl Consent {
-    /// Whether a lesson with this text is trusted. The text of a shipped one always is; its name proves nothing.
+    /// Whether a lesson with this text is trusted. The text of a shipped one always is, and its student's copy; its name proves nothing.
     fn covers(self, text: &str) -> bool {
-        self == Self::Given || SHIPPED.iter().any(|(_, shipped)| *shipped == text)
+        self == Self::Given
+            || SHIPPED.iter().any(|(_, shipped)| *shipped == text)
+            || student_copy::is_copy_of_shipped_lesson(text)
     }
 }
 

@@ -9,6 +9,8 @@ pub(super) mod doctor;
 pub(super) mod eject;
 pub(super) mod exam;
 pub(super) mod export;
+pub(super) mod grade;
+pub(super) mod homework;
 pub(super) mod list;
 pub(super) mod man;
 pub(super) mod new;

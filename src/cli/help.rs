@@ -56,6 +56,8 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
             ("notes", &[SCREEN, OUTPUT, &["read-only"]]),
             ("share", &[OUTPUT]),
             ("course", &[COURSE, CONSENT, SELECT, START, &["quiet", "theme", "share", "join", "read-only"]]),
+            ("student-copy", &[&["quiet"]]),
+            ("grade", &[COURSE, OUTPUT]),
             ("export", &[&["quiet", "theme"]]),
             ("new", &[&["quiet"]]),
             ("check", &[CONSENT, OUTPUT]),

@@ -100,8 +100,10 @@ impl Transcript {
             self.close_batch();
         }
         let first = self.lab.shared.next_op;
+        let is_jump = matches!(msg, Msg::Play(_));
         update(&mut self.lab, at, msg);
-        if let Some(command) = command {
+        // A student's copy may refuse a jump.
+        if let Some(command) = command.filter(|_| !is_jump || self.lab.shared.next_op > first) {
             self.add_command(at, command, first);
         }
         self.record_finished(at);

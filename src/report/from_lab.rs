@@ -3,10 +3,11 @@
 use crate::model::failover::handover::{Handover, HandoverKind, Timeline};
 use crate::model::failover::lineage::Rejoined;
 use crate::model::lab::fault_log::FaultSpan;
-use crate::model::lessons::script::{Step, StepResult};
+use crate::model::lessons::script::Script;
 use crate::model::work::ledger::{self, LedgerCounts, WriteIds};
 use crate::model::work::verdict::{NodeTally, SplitBrainSide};
 use crate::model::{Lab, Model, NodeName, Stamp};
+use crate::report::learner::LearnerReport;
 use crate::report::{
     ExpectationTotals, FaultReport, HandoverReport, NodeReport, RejoinReport, Report, SideReport, StepReport,
     TimelineReport, VERSION, WriteTotals,
@@ -43,7 +44,8 @@ impl Report {
             let (passed, failed) = script.passed_and_failed_counts();
             report.scenario = Some(script.name.clone());
             report.expectations = ExpectationTotals { passed, failed };
-            report.steps = script.steps.iter().zip(&script.results).map(step_report).collect();
+            report.steps = step_reports(script);
+            report.learner = script.interactive.then(|| LearnerReport::from_script(script, model.shared.now));
         }
         if let Some(read) = &model.verification {
             report.verdict = read.verdict.word().into();
@@ -64,9 +66,9 @@ impl Report {
         if lab.group_count() == 1 {
             return first;
         }
-        // The tables of `compare` belong to the whole lab.
+        // The learner and the tables of `compare` belong to the whole lab.
         let groups: Vec<Self> =
-            lab.iter().map(|model| Self { measured: Vec::new(), ..Self::from_group(model) }).collect();
+            lab.iter().map(|model| Self { measured: Vec::new(), learner: None, ..Self::from_group(model) }).collect();
         let worst =
             groups.iter().map(|r| r.verdict.as_str()).max_by_key(|word| VERDICTS.iter().position(|w| w == word));
         let losses = groups.iter().filter(|r| !r.losses.is_empty()).map(|r| prefix_with_group(r, &r.losses));
@@ -119,9 +121,13 @@ fn sum(a: WriteTotals, b: WriteTotals) -> WriteTotals {
     }
 }
 
-fn step_report((step, result): (&Step, &StepResult)) -> StepReport {
-    let (name, kind) = (step.name.clone(), step.kind_name().to_owned());
-    StepReport { name, kind, ok: result.ok, ms: result.ms, detail: result.detail.clone() }
+fn step_reports(script: &Script) -> Vec<StepReport> {
+    let done = script.steps.iter().zip(&script.results).enumerate();
+    let reports = done.map(|(at, (step, result))| {
+        let (name, kind) = (script.reported_step_name(at).to_owned(), step.kind_name().to_owned());
+        StepReport { name, kind, ok: result.ok, ms: result.ms, detail: result.detail.clone() }
+    });
+    reports.collect()
 }
 
 fn fault_report(span: &FaultSpan) -> FaultReport {

@@ -48,8 +48,13 @@ pub(crate) fn render_page(report: &Report, lab: &Lab, playback: Option<(Markup, 
     let sheet = sections::build_document(report, lab);
     let (player, style) = playback.unwrap_or_default();
     let mut page = start_page(&sheet, style);
+    let learner_sections = report.learner.as_ref().map_or(0, |learner| learner.sections().len());
+    let (of_learner, of_lab) = sheet.sections.split_at(learner_sections);
+    for section in of_learner {
+        write_section_table(&mut page, section);
+    }
     page.append(player);
-    for section in &sheet.sections {
+    for section in of_lab {
         write_section_table(&mut page, section);
         if section.title == "The lab" {
             for model in lab.iter() {

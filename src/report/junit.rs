@@ -93,9 +93,12 @@ fn test_cases(report: &Report, lab: &Shared) -> Vec<JunitCase> {
         };
         cases.push(JunitCase::new(format!("{n:02} {}: {}", step.kind, step.name), step.ms, status));
     }
-    for (n, step) in (1..).zip(lab.lesson().into_iter().flat_map(|script| &script.steps)).skip(report.steps.len()) {
-        let status = TestStatus::Skipped("the lesson ended before this step".to_owned());
-        cases.push(JunitCase::new(format!("{n:02} {}: {}", step.kind_name(), step.name), 0, status));
+    if let Some(script) = lab.lesson() {
+        for (at, step) in script.steps.iter().enumerate().skip(report.steps.len()) {
+            let status = TestStatus::Skipped("the lesson ended before this step".to_owned());
+            let name = format!("{:02} {}: {}", at + 1, step.kind_name(), script.reported_step_name(at));
+            cases.push(JunitCase::new(name, 0, status));
+        }
     }
     cases.extend(report.chaos.iter().flat_map(chaos_round_cases));
     cases.extend(later.map(|fate| JunitCase::new("run", 0, fate)));

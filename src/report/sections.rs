@@ -10,6 +10,7 @@ use crate::model::work::readers::ReadStats;
 use crate::model::work::verdict::{Verdict, Verification};
 use crate::model::{Lab, LogEntry, Model, Node, NodeName, Stamp};
 use crate::report::chaos::{ChaosReport, RoundReport};
+use crate::report::learner::LearnerReport;
 use crate::report::{
     FaultReport, HandoverReport, NodeReport, RejoinReport, Report, SideReport, StepReport, TimelineReport,
 };
@@ -28,7 +29,7 @@ pub(super) struct ReportDocument {
 /// A table with a title.
 pub(super) struct ReportSection {
     pub title: String,
-    pub head: Vec<&'static str>,
+    pub head: Vec<String>,
     pub rows: Vec<ReportRow>,
 }
 
@@ -51,8 +52,12 @@ impl ReportRow {
     }
 }
 
-pub(super) fn section(title: &str, head: &[&'static str], rows: impl Iterator<Item = ReportRow>) -> ReportSection {
-    ReportSection { title: title.to_owned(), head: head.into(), rows: rows.collect() }
+pub(super) fn section(title: &str, head: &[&str], rows: impl Iterator<Item = ReportRow>) -> ReportSection {
+    ReportSection {
+        title: title.to_owned(),
+        head: head.iter().map(|name| (*name).to_owned()).collect(),
+        rows: rows.collect(),
+    }
 }
 
 pub(super) fn build_document(report: &Report, lab: &Lab) -> ReportDocument {
@@ -64,8 +69,15 @@ pub(super) fn build_document(report: &Report, lab: &Lab) -> ReportDocument {
     };
     let failed = report.steps.iter().filter(|s| !s.ok).map(|s| format!("failed: {} ({})", s.name, s.detail));
     let losses = Some(report.losses.clone()).filter(|losses| !losses.is_empty());
-    let findings = failed.chain(report.error_message()).chain(losses).collect();
-    let mut sections = Vec::new();
+    // The learner's result leads, and the cluster's becomes a finding.
+    let durability = lab_durability_verdict(lab);
+    let (verdict, durability) = match report.learner.as_ref().and_then(LearnerReport::verdict) {
+        Some((_, text)) if durability.0 == Tone::Bad => ((Tone::Bad, text), Some(durability.1)),
+        Some(verdict) => (verdict, Some(durability.1)),
+        None => (durability, None),
+    };
+    let findings = durability.into_iter().chain(failed).chain(report.error_message()).chain(losses).collect();
+    let mut sections = report.learner.as_ref().map(LearnerReport::sections).unwrap_or_default();
     sections.extend(script.map(takeaways_section));
     sections.extend(script.map(questions_section));
     sections.push(about_section(report, lab));
@@ -85,7 +97,7 @@ pub(super) fn build_document(report: &Report, lab: &Lab) -> ReportDocument {
         server_logs_section(lab),
     ]);
     sections.retain(|section| !section.rows.is_empty());
-    ReportDocument { title, verdict: lab_durability_verdict(lab), findings, sections }
+    ReportDocument { title, verdict, findings, sections }
 }
 
 fn lab_durability_verdict(lab: &Lab) -> (Tone, String) {

@@ -71,7 +71,7 @@ pub(super) fn majors_where_steps_differ(reader: &mut FileReader<'_>, steps: &[To
 }
 
 /// The number of built-in solutions. Reports an error if one of them has no steps.
-pub(super) fn solution_count(reader: &mut FileReader<'_>, steps: &[TomlTable<'_>]) -> u32 {
+pub(super) fn solution_count(reader: &mut FileReader<'_>, steps: &[TomlTable<'_>], is_student_copy: bool) -> u32 {
     let first = |field| steps.iter().find_map(|step| step.key_span(field));
     let numbers: BTreeSet<u32> = steps.iter().flat_map(|step| step.numbers("solution")).collect();
     let last = numbers.last().copied().unwrap_or(0).min(SOLUTIONS_MAX);
@@ -79,7 +79,7 @@ pub(super) fn solution_count(reader: &mut FileReader<'_>, steps: &[TomlTable<'_>
         reader
             .error(first("solution").unwrap_or(0..0), format!("there is a solution {last} but no solution {missing}"));
     }
-    if let (0, Some(task)) = (last, first("task")) {
+    if let (0, Some(task), false) = (last, first("task"), is_student_copy) {
         reader.warning(task, "this task has no solution: add the steps that solve it, with solution = 1");
     }
     last

@@ -136,6 +136,7 @@ pub static LESSON: TableSchema = TableSchema {
         optional_field("step", FieldKind::Tables(&STEP), "the steps, in order"),
         optional_field("own_server", FieldKind::Texts, "the recipes of the cheat sheet that the lesson ends with"),
         OWN_RECIPES,
+        optional_field("student_copy", FieldKind::Text, "the original's fingerprint; `replab student-copy` sets it"),
     ],
 };
 
@@ -415,6 +416,12 @@ pub static STEP: TableSchema = TableSchema {
             "the time it may take; of do: each command; of task: the goal, after the last step of a solution",
         ),
         action_specific_field(&["expect", "task"], "during", FieldKind::Time, "how long it must then hold"),
+        action_specific_field(
+            &["ask", "task"],
+            "points",
+            FieldKind::Integer(0, 1000),
+            "what a right first answer, or the learner's own solution, is worth; default: 1",
+        ),
         action_specific_field(&["ask"], "choices", FieldKind::List, "what can be answered, 2 to 9"),
         action_specific_field(&["ask"], "answer", FieldKind::Integer(1, 9), "which of them is right, from 1"),
         action_specific_field(&["ask"], "why", FieldKind::Text, "the explanation, in markdown: shown with the answer"),

@@ -9,7 +9,7 @@ use crate::model::nodes::topology::Topology;
 use crate::scenario::edition::{self, Edition};
 use crate::scenario::table::{TomlTable, scalar_as_setting_text, span_without_quotes};
 use crate::scenario::tree::FileReader;
-use crate::scenario::{Consent, Diagnostics, Scenario, cluster, fields, flow, recipes, settings, vars};
+use crate::scenario::{Consent, Diagnostics, Scenario, cluster, fields, flow, recipes, settings, student_copy, vars};
 
 /// Reads a lesson with the steps of this edition; None if there is an error. The diagnostics cover the steps of all editions:
 /// of every PostgreSQL version and of every built-in solution.
@@ -41,8 +41,9 @@ fn read_lesson(reader: &mut FileReader<'_>, name: &str, file: &TomlTable<'_>, re
     let topology = add_settings_to_topology(reader, file, topology);
     let vars = vars::read(reader, file);
     let steps = file.tables("step");
-    let (majors, solutions) =
-        (edition::majors_where_steps_differ(reader, &steps), edition::solution_count(reader, &steps));
+    let is_student_copy = file.has(student_copy::FIELD);
+    let majors = edition::majors_where_steps_differ(reader, &steps);
+    let solutions = edition::solution_count(reader, &steps, is_student_copy);
     let [title, summary, level] = ["title", "summary", "level"].map(|f| file.text(f).map_or(String::new(), |t| t.text));
     let closing_steps = recipes::read_closing_steps(reader, file);
     let mut scripts = BTreeMap::new();
@@ -52,7 +53,7 @@ fn read_lesson(reader: &mut FileReader<'_>, name: &str, file: &TomlTable<'_>, re
         flow::check(reader, &topology, &mut steps);
         if edition.solution == requested.solution {
             let steps = steps.into_iter().map(|placed| placed.step).chain(closing_steps.iter().cloned()).collect();
-            scripts.insert(edition.major, Script::new(name, &title, &summary, steps));
+            scripts.insert(edition.major, Script { is_student_copy, ..Script::new(name, &title, &summary, steps) });
         }
     }
     if steps.is_empty() && !reader.has_errors() {

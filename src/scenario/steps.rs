@@ -213,6 +213,7 @@ impl StepParser<'_, '_> {
             tool: self.expanded_string("tool"),
             is_solution: table.has("solution"),
             hides_journal: table.flag("hides_journal"),
+            points: table.number("points"),
             ..Step::new(name, kind)
         };
         let mut marks = TextSpans { holds: table.text("holds").map_or(0..0, |text| text.span), ..TextSpans::default() };

@@ -7,10 +7,11 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Borders, Widget};
 
-use crate::model::Model;
 use crate::model::lessons::condition::{Condition, Metric};
 use crate::model::lessons::script::{Script, Step};
 use crate::model::work::exam::Grade;
+use crate::model::{Model, Stamp};
+use crate::report::learner::LearnerReport;
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
 use crate::ui::{markdown, metrics, prose, shop, widgets};
@@ -271,21 +272,22 @@ fn failed_step_lines(script: &Script, step_index: usize, width: usize, theme: &T
     }
 }
 
+/// The learner's result; without a learner, or with nothing to score, that of the checks.
 fn finished_lesson_lines(script: &Script, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let (good, bad) = script.passed_and_failed_counts();
     let (sign, style) = if bad == 0 { ("✔", theme.badge_good) } else { ("✖", theme.badge_bad) };
-    let held = format!("{sign} Finished: {good} of {} checks passed", good + bad);
-    let score = match script.correct_and_total_answers() {
-        (_, 0) => String::new(),
-        (right, asked) => format!("{right} of {asked} questions right"),
-    };
-    let next = if view.next_lesson_name(script).is_ok() { "N next lesson  " } else { "" };
-    if width < 60 {
-        let below = line![format!(" {score}"), span!(theme.key; "  {next}X leaves")];
-        return vec![Line::from(widgets::badge(&held, style)), below];
+    let learner = script.interactive.then(|| LearnerReport::from_script(script, Stamp(0)));
+    let mut parts = learner.map(|learner| learner.summary_parts("you")).unwrap_or_default();
+    if bad > 0 || parts.is_empty() {
+        parts.insert(0, format!("{good} of {} checks passed", good + bad));
     }
-    let gap = if score.is_empty() { "" } else { ", " };
-    let badge = Line::from(widgets::badge(&format!("{held}{gap}{score}."), style));
-    vec![badge, line!["", span!(theme.key; " {next}X leaves, the lab stays  q then b: start screen")]]
+    let next = if view.next_lesson_name(script).is_ok() { "N next lesson  " } else { "" };
+    let whole = format!("{sign} Finished: {}.", parts.join(", "));
+    if width >= 60 && whole.chars().count() + 2 <= width {
+        let keys = line!["", span!(theme.key; " {next}X leaves, the lab stays  q then b: start screen")];
+        return vec![Line::from(widgets::badge(&whole, style)), keys];
+    }
+    let below = line![format!(" {}", parts[1..].join(", ")), span!(theme.key; "  {next}X leaves")];
+    vec![Line::from(widgets::badge(&format!("{sign} Finished: {}", parts[0]), style)), below]
 }

@@ -2,6 +2,7 @@
 
 mod by_hand;
 mod exit;
+mod homework;
 mod jobs;
 mod leftovers;
 mod lessons;

@@ -10,7 +10,7 @@ const LAYERS: [&[&str]; 6] = [
     &["main", "cli", "app", "lib"],
     &["observe", "workload", "drive"],
     &["runtime", "relay", "pg"],
-    &["ui", "scenario", "report", "recording", "chaos", "exam"],
+    &["ui", "scenario", "report", "recording", "chaos", "exam", "homework"],
     &["keys"],
     &["model"],
 ];

@@ -1,6 +1,7 @@
 //! A lesson as it plays, driven by messages alone: questions, hints, going back, chapters, SQL and its sessions.
 
 mod goals;
+mod homework;
 mod keys;
 mod queries;
 mod sql_answers;
@@ -35,8 +36,11 @@ fn name(text: &str) -> NodeName {
 
 impl Lab {
     pub(super) fn live(steps: &str, by_hand: bool) -> Self {
-        let text = format!("title = \"T\"\nsummary = \"S\"\n{steps}");
-        let script = replab::scenario::parse("test", &text).unwrap_or_else(|e| panic!("{e}")).script;
+        Self::of_file(&format!("title = \"T\"\nsummary = \"S\"\n{steps}"), by_hand)
+    }
+
+    fn of_file(text: &str, by_hand: bool) -> Self {
+        let script = replab::scenario::parse("test", text).unwrap_or_else(|e| panic!("{e}")).script;
         let opening = LabConfig {
             lab: "lab".into(),
             runtime: "fake".into(),

@@ -1,5 +1,6 @@
 //! What tests without a server share.
 
+pub mod hand_ins;
 pub mod models;
 pub mod mutate;
 pub mod simulated;

@@ -40,6 +40,11 @@ pub fn escape_keeping_newlines(text: &str) -> String {
     joined(text.split('\n').map(|line| escape_control_chars(line.strip_suffix('\r').unwrap_or(line))), "\n")
 }
 
+/// The first `most` characters, and an ellipsis if there are more.
+pub fn clip_chars(text: &str, most: usize) -> String {
+    text.char_indices().nth(most).map_or_else(|| text.to_owned(), |(at, _)| format!("{}…", &text[..at]))
+}
+
 /// Bytes with a unit of PostgreSQL's (1 kB = 1024 B).
 pub fn format_bytes(n: u64) -> String {
     // The next unit begins where this one would show four digits.

@@ -154,6 +154,10 @@ impl Shared {
         self.script.as_ref().or(self.suspended_script.as_ref())
     }
 
+    pub(in crate::model) fn lesson_mut(&mut self) -> Option<&mut Script> {
+        self.script.as_mut().or(self.suspended_script.as_mut())
+    }
+
     /// Writes a message about the whole lab into the journal.
     pub(in crate::model) fn announce(
         &mut self,

@@ -99,6 +99,10 @@ fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> Vec<Eff
             (Err(why), Vec::new())
         }
     };
+    let now = lab.shared.now;
+    if let Some(script) = lab.shared.lesson_mut().filter(|_| is_learners) {
+        script.record_command(now, &command, answer.is_err());
+    }
     if let CommandOrigin::External(number) = origin {
         effects.push(Effect::Answer(number, answer));
     }

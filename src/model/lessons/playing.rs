@@ -18,7 +18,7 @@ pub use your_turn::{on_shell_opened, on_user_command};
 
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::Effect;
-use crate::model::lessons::script::{Script, Step, StepKind, StepProgress, StepResult};
+use crate::model::lessons::script::{LEFT_TO_LEARNER, Script, Step, StepKind, StepProgress, StepResult};
 use crate::model::{Lab, LabStage, Stamp};
 
 /// Advances the lesson until it has to wait.
@@ -27,6 +27,8 @@ pub fn advance_lesson(lab: &mut Lab) -> Vec<Effect> {
     if playing.lab.shared.stage == LabStage::Live && playing.poll_reset_before_jump() {
         playing.play_until_blocked();
     }
+    let now = playing.now();
+    playing.script_mut().record_attempts(now);
     playing.effects
 }
 
@@ -88,8 +90,11 @@ impl<'a> LessonRunner<'a> {
     fn try_complete_step(&mut self) -> bool {
         let done = self.script().progress.command_or_attempt_index();
         let is_watching = matches!(self.script().progress, StepProgress::Watching { .. });
+        if self.current_step().is_solution && !self.is_left_to_the_learner() {
+            self.script_mut().record_given_away();
+        }
         match self.current_step().kind.clone() {
-            _ if self.is_left_to_the_learner() => self.finish_step(true, "left to the learner".to_owned()),
+            _ if self.is_left_to_the_learner() => self.finish_step(true, LEFT_TO_LEARNER.to_owned()),
             StepKind::Task(_) => self.finish_step(true, String::new()),
             StepKind::Goal { conditions, within_ms, during_ms } => {
                 self.poll_goal_step(&conditions, within_ms, during_ms)

@@ -12,6 +12,7 @@ use crate::model::{OpId, Stamp};
 
 mod goal;
 mod highlight;
+mod learner;
 mod pace;
 mod query;
 mod question;
@@ -21,10 +22,11 @@ mod task;
 
 pub use goal::{GoalProgress, GoalQuery, QueryReading, QueryRun};
 pub use highlight::{HighlightTarget, SCREEN_PARTS, ScreenPart};
+pub use learner::{HandIn, LearnerCommand, LearnerRecord, Solver, StepRecord};
 pub use query::{ExpectedResult, LessonQuery, summarize_result};
 pub use question::{HiddenEntries, QuizQuestion, without_predictions};
 pub use statements::LessonStatement;
-pub use step::{RECIPE_HEADING, Step, StepKind, StepResult};
+pub use step::{LEFT_TO_LEARNER, RECIPE_HEADING, Step, StepKind, StepResult};
 
 /// The state of the current step.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -182,6 +184,15 @@ pub struct Script {
     /// The cluster when each of them began, in one line.
     #[serde(default)]
     pub scenes: Vec<String>,
+    /// What the learner has done, in all attempts.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub learner: LearnerRecord,
+    /// Whether it is a student's copy, which has no solutions.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_student_copy: bool,
+    /// Whose homework it is, if its recording is to be handed in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hand_in: Option<HandIn>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -101,9 +101,8 @@ fn check_lesson(backend: Backend, size: (u16, u16), lesson: &str, actions: bool)
     let mut terminal = Terminal::start(&env, &["play", lesson], size);
     play(&mut terminal, actions);
     terminal.until("all checks to pass", |s| {
-        let text = s.split_once("✔ Finished: ")?.1.split(" checks passed").next()?;
-        let (held, all) = text.split_once(" of ")?;
-        (held == all).then_some(())
+        // The line has ✖ and the count of checks if one has failed.
+        (s.contains("✔ Finished: ") && !s.contains("✖ Finished: ")).then_some(())
     });
     terminal.until_text("X leaves");
     leave(&env, &mut terminal);

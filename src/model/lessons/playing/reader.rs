@@ -61,7 +61,7 @@ impl LessonRunner<'_> {
             Playback::Answer(choice) => self.answer_question(choice),
             Playback::Hint => self.show_next_hint(),
             Playback::Jump(chapter) => self.jump_to_chapter(chapter),
-            Playback::Step(at) => self.jump_to_step(at.min(self.script().steps.len().saturating_sub(1))),
+            Playback::Step(at) => self.jump_unless_blocked(at.min(self.script().steps.len().saturating_sub(1))),
             Playback::Restart => self.restart(),
             Playback::Auto => {
                 self.script_mut().autoplay_since = self.script().autoplay_since.is_none().then_some(self.now());
@@ -104,7 +104,7 @@ impl LessonRunner<'_> {
         let question = script.question_at_step(script.at).filter(|_| script.is_awaiting_answer());
         let Some(answer) = question.and_then(|question| question.choices.get(choice)) else { return };
         let detail = format!("answered: {answer}");
-        script.answers.insert(script.at, choice);
+        script.record_answer(choice);
         self.finish_step(true, detail);
     }
 
@@ -115,6 +115,7 @@ impl LessonRunner<'_> {
         } else if script.current_step().is_some_and(|step| step.hints.len() > script.hints) {
             script.hints += 1;
             script.hints_taken += 1;
+            script.record_hints();
         }
     }
 
@@ -129,12 +130,24 @@ impl LessonRunner<'_> {
     fn jump_to_chapter(&mut self, chapter: usize) {
         let first_step = self.script().chapters().nth(chapter).map(|(at, _)| at);
         if let Some(to) = first_step {
-            self.jump_to_step(to);
+            self.jump_unless_blocked(to);
+        }
+    }
+
+    /// A forward jump that a student's copy can't make would only lose the learner's cluster, so it is refused.
+    fn jump_unless_blocked(&mut self, target_step: usize) {
+        let script = self.script();
+        let here = script.navigation_step_index();
+        match script.jump_limit().filter(|(limit, _)| *limit <= here && here < target_step) {
+            Some((_, what)) => self.log_to_journal(Tone::Warn, format!("in a student's copy a jump can't pass {what}")),
+            None => self.jump_to_step(target_step),
         }
     }
 
     /// Takes the lesson to a step. If a jump is in progress, its reset serves this one too.
     fn jump_to_step(&mut self, target_step: usize) {
+        let limit = self.script().jump_limit().filter(|(limit, _)| *limit < target_step);
+        let target_step = limit.map_or(target_step, |(limit, _)| limit);
         let before = self.script().jump.clone();
         let what = if before.is_some() { "going instead" } else { "rebuilding the cluster and going" };
         // `poll_reset_before_jump` waits for a reset that isn't this lesson's own, and resets again.
@@ -152,7 +165,9 @@ impl LessonRunner<'_> {
             Some(chapter) => format!("\"{chapter}\""),
             None => format!("step {}", target_step + 1),
         };
-        self.log_to_journal(Tone::Plain, format!("{what} to {name}"));
+        let why = limit
+            .map_or(String::new(), |(_, step)| format!(": a student's copy can't pass {step}; your results are kept"));
+        self.log_to_journal(Tone::Plain, format!("{what} to {name}{why}"));
     }
 
     /// A step of the lab has failed. If the learner may be the cause, the cluster is rebuilt and the step runs again; a second failure

@@ -30,7 +30,10 @@ impl LessonRunner<'_> {
         let moved = match self.poll_conditions(conditions, if is_learners { u64::MAX } else { within_ms }, hold_for_ms)
         {
             WatchResult::Pending => return false,
-            WatchResult::Held(seen) => self.finish_with_summary(true, seen.detail, seen.wording),
+            WatchResult::Held(seen) => {
+                self.script_mut().record_goal_reached();
+                self.finish_with_summary(true, seen.detail, seen.wording)
+            }
             // The lab's solution began from the cluster as the learner had left it. The goal can still be reached.
             WatchResult::Missed(_) if self.script().is_interactive() => {
                 self.log_to_journal(

@@ -57,6 +57,7 @@ impl LessonRunner<'_> {
         if self.script().is_interactive() {
             return self.keep_step_waiting(StepProgress::Asking(self.now()));
         }
+        self.script_mut().record_given_away();
         self.finish_step(true, format!("{} choices", question.choices.len()))
     }
 }

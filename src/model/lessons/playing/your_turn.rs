@@ -47,6 +47,9 @@ pub fn on_shell_opened(lab: &mut Lab) -> Vec<Effect> {
     if let Some(script) = &mut lab.shared.script {
         script.learner_acted = true;
     }
+    if let Some(script) = lab.shared.lesson_mut().filter(|script| script.interactive) {
+        script.learner.shells += 1;
+    }
     Vec::new()
 }
 

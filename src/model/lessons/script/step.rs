@@ -8,6 +8,8 @@ use crate::model::lessons::script::{ExpectedResult, GoalQuery, HighlightTarget, 
 
 /// The heading and the name of the texts that say how to do it without replab.
 pub const RECIPE_HEADING: &str = "On your own server";
+/// The result of a solution's step that didn't run.
+pub const LEFT_TO_LEARNER: &str = "left to the learner";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum StepKind {
@@ -120,6 +122,9 @@ pub struct Step {
     /// For a goal: whether the learner may change the cluster only in the shell and with SQL.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shell_only: bool,
+    /// For a question or a task: what it is worth, if the file says so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub points: Option<u32>,
 }
 
 impl Step {

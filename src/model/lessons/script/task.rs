@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::model::commands::Command;
-use crate::model::lessons::script::{Script, Step, StepKind};
+use crate::model::lessons::script::{LEFT_TO_LEARNER, Script, Step, StepKind};
 
 impl Script {
     /// Why the learner may not run this command now: the task allows only the shell and SQL.
@@ -25,6 +25,13 @@ impl Script {
     pub fn hints_and_solution(&self, task_step: usize) -> (&[String], &[Step]) {
         let goal = self.goal_step_of_task(task_step);
         (&self.steps[goal].hints, self.steps.get(task_step + 1..goal).unwrap_or_default())
+    }
+
+    /// A step's name in reports. A solution's step has its own only if it ran: its name is its command.
+    pub fn reported_step_name(&self, step: usize) -> &str {
+        let has_run = self.results.get(step).is_some_and(|result| result.detail != LEFT_TO_LEARNER);
+        let step = &self.steps[step];
+        if step.is_solution && self.interactive && !has_run { "a step of the lab's solution" } else { &step.name }
     }
 
     /// Whether the next hint is the lab's solution: all others were taken.
@@ -49,7 +56,8 @@ impl Script {
         self.steps[..task_step].iter().rposition(is_goal).map_or(0, |before| before + 1)
     }
 
-    fn goal_step_of_task(&self, task_step: usize) -> usize {
+    /// The goal of the task that this step sets or solves.
+    pub fn goal_step_of_task(&self, task_step: usize) -> usize {
         task_step + self.steps[task_step..].iter().position(is_goal).unwrap_or(0)
     }
 

@@ -1,0 +1,104 @@
+//! `replab grade` on 300 hand-ins of five minutes each: its time and its peak memory.
+//!
+//! The messages are a real lab's, with three nodes and 40 writes a second, looped. Its task is open, and its goal is evaluated, nearly all the time.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::{Command, ExitCode, Stdio};
+use std::time::{Duration, Instant};
+
+use crate::common::long::LoopedRecording;
+use crate::common::{Bench, Goal, Run, ms, processes, program};
+use crate::hand_ins::encode_hand_in;
+use replab::model::Stamp;
+use replab::model::lab::messages::{Msg, Playback};
+use replab::model::lessons::script::HandIn;
+use replab::recording::messages;
+use replab::scenario::{StudentCopy, parse};
+
+const HAND_INS: usize = 300;
+const LENGTH_US: u64 = 300_000_000;
+const HEAD: &str = "title = 'Homework'\nsummary = 'Three nodes and a writer.'\n[writer]\nclients = 4\nrate = 40\n";
+const STEPS: &str = "[[step]]\nask = 'Which?'\nchoices = ['this', 'that']\nanswer = 2\nwhy = 'So.'\n\
+                     [[step]]\ntask = 'Wait for the writes.'\ngoal = ['acked >= 10000', 'waiting = 0']\nhint = 'Wait.'\n\
+                     [[step]]\nsolution = 1\npause = '1s'\n";
+
+pub fn run() -> ExitCode {
+    crate::common::run("grade", grade, async || {})
+}
+
+async fn grade(bench: &mut Bench) -> Run<()> {
+    let dir = processes::work_dir()?;
+    // The hand-ins may not fit where the lab runs, which is in memory.
+    let class = tempfile::tempdir()?;
+    let (lesson, folder, output) = (dir.path().join("hw.toml"), class.path().to_owned(), dir.path().join("out.json"));
+    let text = format!("{HEAD}{STEPS}");
+    fs::write(&lesson, &text)?;
+    let copy = StudentCopy::of_text("hw.toml", &text)?;
+    let played = student_messages(dir.path(), &copy.text)?;
+    let (count, mut bytes) = (bench.rounds(HAND_INS), 0);
+    for number in 0..count {
+        let hand_in = HandIn { name: format!("Student {number}"), fingerprint: copy.fingerprint.clone() };
+        let file = encode_hand_in(&hand_in, &format!("{number:08x}"), "2026-01-01T00:00:00Z", &played);
+        let own = folder.join(&hand_in.name);
+        fs::create_dir_all(&own)?;
+        fs::write(own.join("hw.replab"), &file)?;
+        bytes += file.len();
+    }
+    bench
+        .report("hand-ins", &format!("{count} of {} messages each, {:.0} MB in all", played.len(), bytes as f64 / 1e6));
+    bench.quiet().await;
+    let mut command = Command::new(program()?);
+    command.args(["grade", "--json"]).arg(&folder).arg("--lesson").arg(&lesson);
+    let began = Instant::now();
+    let mut child = command.stdin(Stdio::null()).stdout(File::create(&output)?).spawn()?;
+    let mut peak_kb: u64 = 0;
+    while child.try_wait()?.is_none() {
+        peak_kb = peak_kb.max(peak_memory_kb(child.id()).unwrap_or(0));
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let took_ms = ms(began);
+    let grades: serde_json::Value = serde_json::from_slice(&fs::read(&output)?)?;
+    let is_right = |student: &&serde_json::Value| {
+        student["points"].as_u64() == Some(2) && student["hand_ins"][0]["flags"].as_array().is_some_and(Vec::is_empty)
+    };
+    let right = grades["students"].as_array().map_or(0, |students| students.iter().filter(is_right).count());
+    if right != count || peak_kb == 0 {
+        return Err(format!("{right} of {count} students have their 2 points; peak memory {peak_kb} kB").into());
+    }
+    bench.goal("time, s", took_ms / 1e3, Goal::AtMost(30.0));
+    bench.goal("peak memory, MB", peak_kb as f64 / 1e3, Goal::AtMost(200.0));
+    Ok(())
+}
+
+/// A real lab's messages with this lesson, and the keys of a student who answers, reads the answer and takes a hint.
+fn student_messages(dir: &Path, lesson: &str) -> Run<Vec<(Stamp, Msg)>> {
+    let (idle, recording) = (dir.join("idle.toml"), dir.join("idle.replab"));
+    fs::write(&idle, format!("{HEAD}[[step]]\npause = '25s'\n[[step]]\nexpect = 'acked > 500'\n"))?;
+    let mut command = Command::new(program()?);
+    command.args(["play", "--headless", "--runtime", "process", "--record"]).args([&recording, &idle]);
+    command.env("XDG_CACHE_HOME", dir.join("cache")).env("XDG_STATE_HOME", dir.join("state"));
+    let output = command.stdin(Stdio::null()).output()?;
+    if !output.status.success() {
+        return Err(format!("the lab failed: {}", String::from_utf8_lossy(&output.stderr)).into());
+    }
+    let bytes = fs::read(&recording)?;
+    let looped = LoopedRecording::of(messages(&bytes).collect())?;
+    let mut all: Vec<(Stamp, Msg)> = looped.until(LENGTH_US).collect();
+    let mut script = parse("hw.toml", lesson)?.script;
+    script.interactive = true;
+    let Some((_, Msg::Open(config))) = all.first_mut() else { return Err("the recording has no start".into()) };
+    config.script = Some(script);
+    let position = all.len() / 10;
+    let at = all[position].0;
+    for key in [Playback::Hint, Playback::Next, Playback::Answer(1)] {
+        all.insert(position, (at, Msg::Play(key)));
+    }
+    Ok(all)
+}
+
+/// The most resident memory that a process has had; None when it is gone.
+fn peak_memory_kb(pid: u32) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    status.split_once("VmHWM:")?.1.split_whitespace().next()?.parse().ok()
+}

@@ -1,0 +1,205 @@
+//! `replab grade`: finds the hand-ins in folders, replays them, and prints or writes the results. Needs no engine and no PostgreSQL.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{self, Read as _};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use color_eyre::eyre::{Result, WrapErr, bail};
+
+use crate::app::print::{print, print_json};
+use crate::app::recorder::EXTENSION;
+use crate::cli::{GlobalOptions, GradeArgs, GradesFormat, UsageError, exit};
+use crate::homework::{GradedFile, Grades, MAX_FILE_BYTES, ReplayedHandIn, SkippedFile, TeacherLesson, replay_hand_in};
+use crate::report::grades::{render_csv, render_html, render_text};
+use crate::scenario::{SHIPPED, regular_file};
+
+/// Each thread has one file in memory.
+const MAX_THREADS: usize = 4;
+/// A hand-in of an hour takes a few seconds. This ends the replay of a file whose messages are slow by design.
+const REPLAY_TIMEOUT: Duration = Duration::from_mins(1);
+const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
+/// What operating systems add to folders and archives.
+const METADATA_NAMES: [&str; 5] = ["__MACOSX", ".DS_Store", "Thumbs.db", "desktop.ini", ".git"];
+const ARCHIVE_EXTENSIONS: [&str; 8] = ["zip", "tar", "gz", "tgz", "bz2", "xz", "7z", "rar"];
+
+/// Grades the hand-ins. Flags and skipped files don't change the exit code.
+pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
+    let mut names = args.lessons.clone();
+    if common.course.is_some() {
+        names.extend(common.open_course()?.lessons.into_iter().map(|lesson| lesson.source));
+    }
+    let lessons = Lessons::load(&names)?;
+    let (paths, mut skipped) = find_files(&args.folders)?;
+    let mut files = Vec::new();
+    for result in grade_files(&paths, &lessons) {
+        match result {
+            Ok(file) => files.push(file),
+            Err(file) => skipped.push(file),
+        }
+    }
+    skipped.sort_by(|a, b| a.file.cmp(&b.file));
+    let shipped = lessons.shipped.iter().filter_map(|lesson| lesson.get()?.as_ref());
+    let is_given = |lesson: &TeacherLesson| lessons.given.iter().any(|given| given.name == lesson.name);
+    let played = shipped.filter(|lesson| Grades::is_played(lesson, &files) && !is_given(lesson));
+    let columns: Vec<&TeacherLesson> = lessons.given.iter().chain(played).collect();
+    let grades = Grades::new(&columns, files, skipped, args.attempt);
+    if common.json {
+        print_json(&grades)?;
+    } else if !common.quiet {
+        print(&render_text(&grades))?;
+    }
+    if grades.students.is_empty() {
+        bail!(UsageError(
+            "no hand-in was found: students write one with `replab play FILE --hand-in OUT --name NAME`".to_owned()
+        ));
+    }
+    let write = |(format, path): &(GradesFormat, PathBuf)| -> Result<()> {
+        let text = match format {
+            GradesFormat::Csv => render_csv(&grades, if args.semicolons { ';' } else { ',' }),
+            GradesFormat::Json => serde_json::to_string_pretty(&grades)? + "\n",
+            GradesFormat::Html => render_html(&grades),
+        };
+        fs::write(path, text).wrap_err_with(|| format!("can't write {}", path.display()))
+    };
+    // A failure doesn't prevent the other files from being written.
+    let written: Vec<Result<()>> = args.reports.iter().map(write).collect();
+    written.into_iter().collect::<Result<()>>().map(|()| exit::OK)
+}
+
+struct Lessons {
+    given: Vec<TeacherLesson>,
+    /// One for each of [`SHIPPED`], loaded when a hand-in may belong to it.
+    shipped: Vec<OnceLock<Option<TeacherLesson>>>,
+}
+
+impl Lessons {
+    fn load(names: &[String]) -> Result<Self> {
+        let mut given: Vec<TeacherLesson> = Vec::new();
+        for name in names {
+            let mut lesson = TeacherLesson::load(name)?;
+            // `--lesson *.toml` may name a student's copy next to its original, whose points count.
+            if let Some(twin) = given.iter_mut().find(|other| other.fingerprint == lesson.fingerprint) {
+                if twin.scenario.script.is_student_copy {
+                    *twin = lesson;
+                }
+                continue;
+            }
+            if given.iter().any(|other| other.name == lesson.name) {
+                lesson.name.clone_from(name);
+            }
+            given.push(lesson);
+        }
+        Ok(Self { given, shipped: SHIPPED.iter().map(|_| OnceLock::new()).collect() })
+    }
+
+    fn find(&self, played: &ReplayedHandIn) -> Option<&TeacherLesson> {
+        TeacherLesson::find(&self.given, played).or_else(|| {
+            let candidates =
+                SHIPPED.iter().zip(&self.shipped).filter(|((_, text), _)| text.contains(&played.script.title));
+            let mut loaded =
+                candidates.filter_map(|((name, _), cell)| cell.get_or_init(|| TeacherLesson::load(name).ok()).as_ref());
+            loaded.find_map(|lesson| TeacherLesson::find(std::slice::from_ref(lesson), played))
+        })
+    }
+}
+
+fn skip(path: &Path, needs_attention: bool, why: impl Into<String>) -> SkippedFile {
+    SkippedFile { file: path.display().to_string(), why: why.into(), needs_attention }
+}
+
+/// The files in these folders and below, and what can't be searched. Links to folders aren't followed: they may loop, or lead anywhere.
+fn find_files(folders: &[PathBuf]) -> Result<(Vec<PathBuf>, Vec<SkippedFile>), UsageError> {
+    let (mut files, mut skipped, mut pending) = (BTreeSet::new(), Vec::new(), Vec::new());
+    for path in folders {
+        let found = fs::metadata(path).map_err(|why| UsageError(format!("can't read {}: {why}", path.display())))?;
+        if found.is_dir() {
+            pending.push(path.clone());
+        } else {
+            files.insert(path.clone());
+        }
+    }
+    while let Some(folder) = pending.pop() {
+        let entries = fs::read_dir(&folder).and_then(Iterator::collect::<io::Result<Vec<_>>>).unwrap_or_else(|why| {
+            skipped.push(skip(&folder, true, format!("can't be read: {why}")));
+            Vec::new()
+        });
+        for entry in entries {
+            let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
+            if METADATA_NAMES.contains(&name.as_str()) || name.starts_with("._") {
+                continue;
+            }
+            if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                pending.push(path);
+            } else if path.is_dir() {
+                skipped.push(skip(&path, true, "a link to a folder: name it on the command line to include it"));
+            } else {
+                files.insert(path);
+            }
+        }
+    }
+    Ok((files.into_iter().collect(), skipped))
+}
+
+fn grade_files(paths: &[PathBuf], lessons: &Lessons) -> Vec<Result<GradedFile, SkippedFile>> {
+    let next = AtomicUsize::new(0);
+    let work = || {
+        let mut results = Vec::new();
+        while let Some(path) = paths.get(next.fetch_add(1, Ordering::Relaxed)) {
+            // Forged messages may contradict what the model relies on.
+            let result = catch_unwind(AssertUnwindSafe(|| grade_file(path, lessons)));
+            results.push(result.unwrap_or_else(|_| Err(skip(path, true, "damaged: its messages can't be replayed"))));
+        }
+        results
+    };
+    let threads = std::thread::available_parallelism().map_or(1, usize::from).min(MAX_THREADS);
+    std::thread::scope(|scope| {
+        let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
+        workers
+            .into_iter()
+            .flat_map(|worker| worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
+    })
+}
+
+/// Hand-ins are recognised by their content, because course platforms rename files.
+fn grade_file(path: &Path, lessons: &Lessons) -> Result<GradedFile, SkippedFile> {
+    let bytes = read_start_or_recording(path).map_err(|why| skip(path, true, format!("can't be read: {why}")))?;
+    let started = Instant::now();
+    let replayed = replay_hand_in(&bytes, || started.elapsed() > REPLAY_TIMEOUT);
+    let mut played = replayed.ok_or_else(|| describe_other_file(path, &bytes))?.map_err(|why| skip(path, true, why))?;
+    if bytes.len() as u64 == MAX_FILE_BYTES {
+        played.damage = Some(format!("it is larger than {} MB", MAX_FILE_BYTES >> 20));
+    }
+    Ok(GradedFile::new(path.display().to_string(), &played, lessons.find(&played)))
+}
+
+fn read_start_or_recording(path: &Path) -> io::Result<Vec<u8>> {
+    let (mut file, mut bytes) = (regular_file::open(path)?, Vec::new());
+    let size = file.metadata()?.len().min(MAX_FILE_BYTES);
+    file.by_ref().take(64).read_to_end(&mut bytes)?;
+    if bytes.starts_with(GZIP_MAGIC) {
+        bytes.reserve_exact(size as usize);
+        file.take(MAX_FILE_BYTES - bytes.len() as u64).read_to_end(&mut bytes)?;
+    }
+    Ok(bytes)
+}
+
+fn describe_other_file(path: &Path, start: &[u8]) -> SkippedFile {
+    let extension = path.extension().map(|end| end.to_string_lossy().to_lowercase()).unwrap_or_default();
+    let is_zip = start.starts_with(b"PK\x03\x04") && (extension.is_empty() || extension == EXTENSION);
+    if start.starts_with(b"{\"replab_recording\"") {
+        skip(path, true, "a recording that was decompressed: ask for the file as replab wrote it")
+    } else if is_zip || ARCHIVE_EXTENSIONS.contains(&extension.as_str()) {
+        skip(path, true, "an archive: unpack it, and grade again")
+    } else if extension == EXTENSION || start.starts_with(GZIP_MAGIC) {
+        let what = if start.is_empty() { "it is empty" } else { "it doesn't begin like a hand-in" };
+        skip(path, true, format!("damaged: {what}; ask for the file again"))
+    } else {
+        skip(path, false, "not a hand-in")
+    }
+}

@@ -1,0 +1,114 @@
+//! `replab student-copy` and `replab play --hand-in`.
+
+use std::fs::{self, File};
+use std::io::{ErrorKind, Write as _};
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::path::Path;
+
+use color_eyre::eyre::{Result, WrapErr, bail};
+
+use crate::app::headless::RunMode;
+use crate::app::lab_spec::LabSpec;
+use crate::app::print::{print, print_message};
+use crate::app::{files, open_lab_then_start_screen};
+use crate::cli::{GlobalOptions, HandInArgs, StudentCopyArgs, UsageError, exit};
+use crate::homework::replay_hand_in;
+use crate::model::escape_control_chars;
+use crate::model::lessons::script::HandIn;
+use crate::report::learner::LearnerReport;
+use crate::scenario::{self, Consent, Edition, StudentCopy};
+
+/// Writes a lesson without its solutions and notes.
+pub fn write_student_copy(common: &GlobalOptions, StudentCopyArgs { lesson, out }: &StudentCopyArgs) -> Result<u8> {
+    let (copy, name) = (StudentCopy::load(lesson)?, out.display().to_string());
+    if let Err(diagnostics) = scenario::parse_with(&name, &copy.text, Edition::default(), Consent::Given) {
+        let why = diagnostics.shown.first().map_or("", |first| first.message.as_str());
+        bail!(UsageError(format!(
+            "without its solutions the lesson is not valid: {why}. Later steps must not depend on a solution"
+        )));
+    }
+    if fs::symlink_metadata(out).is_ok() && !is_student_copy(out) {
+        bail!(UsageError(format!("{name} exists, and is not a student's copy: choose another name")));
+    }
+    write_atomically(out, &copy.text).wrap_err_with(|| format!("can't write {name}"))?;
+    if !common.quiet {
+        let consent = if scenario::parse(&name, &copy.text).is_ok() { "" } else { " --allow-shell" };
+        let (name, fingerprint) = (escape_control_chars(&name), &copy.fingerprint);
+        print(&format!(
+            "Wrote {name} (fingerprint {fingerprint}), without solutions, notes and comments.\n\
+             It still has the hints, the right answers and the steps that prepare each task.\n\
+             Students run: replab play FILE{consent} --hand-in OUT.replab --name \"Their Name\"\n"
+        ))?;
+    }
+    Ok(exit::OK)
+}
+
+fn is_student_copy(path: &Path) -> bool {
+    let lesson = scenario::load_with(&Path::new(".").join(path).to_string_lossy(), Edition::default(), Consent::Given);
+    lesson.is_ok_and(|lesson| lesson.script.is_student_copy)
+}
+
+fn write_atomically(path: &Path, text: &str) -> std::io::Result<()> {
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let mut file = tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o666)).tempfile_in(dir)?;
+    file.write_all(text.as_bytes())?;
+    file.persist(path).map(drop).map_err(|error| error.error)
+}
+
+/// Plays a lesson. A hand-in is its recording, so it is there however the lab ends.
+pub async fn play(common: &GlobalOptions, lesson: &str, solution: u32, mode: &RunMode, args: HandInArgs) -> Result<u8> {
+    let mut spec = LabSpec::lesson_with_solution(common, lesson, solution)?;
+    let Some((out, name)) = args.hand_in.as_deref().zip(args.name) else {
+        return Box::pin(open_lab_then_start_screen(common, spec, mode)).await;
+    };
+    if mode.headless {
+        bail!(UsageError(
+            "--hand-in records your own answers, so it needs a terminal: omit --json and pipes".to_owned()
+        ));
+    }
+    if common.record.is_some() {
+        bail!(UsageError("a hand-in is a recording itself: omit --record".to_owned()));
+    }
+    let hand_in = HandIn { name, fingerprint: StudentCopy::load(lesson)?.fingerprint };
+    for script in spec.by_version.values_mut().chain(&mut spec.script) {
+        script.hand_in = Some(hand_in.clone());
+    }
+    match File::options().write(true).create_new(true).mode(0o600).open(out) {
+        Ok(_) => {}
+        Err(why) if why.kind() == ErrorKind::AlreadyExists => bail!(UsageError(format!(
+            "{} exists, and may be an earlier attempt: give --hand-in another name, or delete the file",
+            out.display()
+        ))),
+        Err(why) => bail!(UsageError(format!("can't write {}: {why}", out.display()))),
+    }
+    let recording = GlobalOptions { record: Some(out.to_owned()), ..common.clone() };
+    let played = Box::pin(open_lab_then_start_screen(&recording, spec, mode)).await;
+    let checked = describe_or_remove_hand_in(out);
+    if let Some(text) = checked.as_ref().ok().filter(|_| !common.quiet) {
+        // The terminal may be gone.
+        drop(print_message(text));
+    }
+    played.and_then(|code| checked.map(|_| code))
+}
+
+/// Replays the file as `grade` does. It is removed if the lab never started, so that the same command can be given again.
+fn describe_or_remove_hand_in(out: &Path) -> Result<String> {
+    let name = out.display();
+    let bytes = files::read_regular_file(out).wrap_err_with(|| format!("can't read the hand-in {name}"))?;
+    let played = match replay_hand_in(&bytes, || false) {
+        Some(Ok(played)) if played.major.is_some() || played.damage.is_some() => played,
+        Some(Err(why)) => bail!("the hand-in {name} can't be graded: {why}"),
+        None if !bytes.is_empty() => bail!("the hand-in {name} was overwritten by another program"),
+        _ => {
+            files::remove_if_exists(out)?;
+            return Ok(format!("the lesson didn't start, so {name} was not written"));
+        }
+    };
+    if let Some(why) = &played.damage {
+        bail!("the hand-in {name} counts only up to {}: {why}", played.now.format_elapsed());
+    }
+    let learner = LearnerReport::from_script(&played.script, played.now);
+    let mut parts = learner.summary_parts("you");
+    parts.push(if learner.finished { "lesson finished" } else { "lesson not finished" }.to_owned());
+    Ok(format!("wrote {name} for {}: {}. Hand in this file as it is.", played.hand_in.name, parts.join(", ")))
+}

@@ -1,0 +1,88 @@
+//! The arguments for homework: `play --hand-in`, `student-copy` and `grade`.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+
+use super::values::parse_writable_path;
+use crate::homework::AttemptRule;
+use crate::model::basics::text::is_terminal_control_char;
+
+const NAME_CHARS: usize = 100;
+
+/// The options of `replab play` for a student.
+#[derive(Args, Clone, Debug)]
+pub struct HandInArgs {
+    /// Record your work into this new file, for your teacher's `replab grade`; needs --name.
+    #[arg(long, value_name = "OUT.replab", requires = "name", conflicts_with = "headless", value_parser = parse_writable_path)]
+    pub hand_in: Option<PathBuf>,
+    /// Your name in the hand-in.
+    #[arg(long, value_name = "NAME", requires = "hand_in", value_parser = parse_student_name)]
+    pub name: Option<String>,
+}
+
+/// The arguments of `replab student-copy`.
+#[derive(Args, Clone, Debug)]
+pub struct StudentCopyArgs {
+    /// Its number, its name, or a file.
+    pub lesson: String,
+    /// The file to write. Only an earlier student's copy is overwritten.
+    #[arg(value_name = "OUT.toml", value_parser = parse_writable_path)]
+    pub out: PathBuf,
+}
+
+/// The arguments of `replab grade`.
+#[derive(Args, Clone, Debug)]
+pub struct GradeArgs {
+    /// Folders with hand-ins, also in subfolders, or single files.
+    #[arg(required = true, value_name = "FOLDER")]
+    pub folders: Vec<PathBuf>,
+    /// Your lesson files. The built-in lessons are known without this.
+    #[arg(long = "lesson", value_name = "FILE", num_args = 1..)]
+    pub lessons: Vec<String>,
+    /// Which of a student's hand-ins for one lesson counts.
+    #[arg(long, value_name = "WHICH", default_value = "last", value_parser = attempt_rule_parser())]
+    pub attempt: AttemptRule,
+    /// Write the results: .csv, .json or .html; repeatable.
+    #[arg(long = "report", value_name = "FILE", value_parser = parse_grades_path)]
+    pub reports: Vec<(GradesFormat, PathBuf)>,
+    /// Separate the CSV's columns by semicolons, for spreadsheets in languages with a decimal comma.
+    #[arg(long)]
+    pub semicolons: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GradesFormat {
+    Csv,
+    Json,
+    Html,
+}
+
+fn parse_grades_path(text: &str) -> Result<(GradesFormat, PathBuf), String> {
+    let format = match Path::new(text).extension().map(|end| end.to_string_lossy().to_lowercase()).as_deref() {
+        Some("csv") => GradesFormat::Csv,
+        Some("json") => GradesFormat::Json,
+        Some("html") => GradesFormat::Html,
+        _ => return Err("the format is chosen by the extension: .csv, .json or .html".to_owned()),
+    };
+    Ok((format, parse_writable_path(text)?))
+}
+
+fn attempt_rule_parser() -> impl TypedValueParser<Value = AttemptRule> {
+    PossibleValuesParser::new(["first", "last", "best"]).map(|word: String| match word.as_str() {
+        "first" => AttemptRule::First,
+        "best" => AttemptRule::Best,
+        _ => AttemptRule::Last,
+    })
+}
+
+/// Invisible characters come with a name that was copied from a web page.
+fn parse_student_name(text: &str) -> Result<String, String> {
+    let name = text.split_whitespace().collect::<Vec<_>>().join(" ").replace(is_terminal_control_char, "");
+    if (1..=NAME_CHARS).contains(&name.trim().chars().count()) {
+        Ok(name.trim().to_owned())
+    } else {
+        Err(format!("a name has 1 to {NAME_CHARS} characters"))
+    }
+}

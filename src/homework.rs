@@ -1,0 +1,120 @@
+//! Homework: replays hand-ins, evaluates them by the teacher's lessons, and collects the results of a class. Nothing of a hand-in is run.
+//!
+//! A hand-in is the recording of a lesson whose first message has the student's name. The JSON form of [`Grades`] is in docs/report-format.md.
+
+mod class;
+mod lesson;
+mod replay;
+
+pub use class::{AttemptRule, GradedFile};
+pub use lesson::TeacherLesson;
+pub use replay::{MAX_FILE_BYTES, ReplayedHandIn, replay_hand_in};
+
+use serde::Serialize;
+
+use crate::report::learner::LearnerReport;
+
+/// The results of a class.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Grades {
+    /// The version of the JSON form.
+    pub replab_grades: u32,
+    /// Which of a student's hand-ins for one lesson counts.
+    pub attempt: AttemptRule,
+    /// The sum over the lessons.
+    pub max_points: u32,
+    pub lessons: Vec<LessonResults>,
+    /// In the order of their names.
+    pub students: Vec<Student>,
+    /// The files that were not graded.
+    pub skipped: Vec<SkippedFile>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct LessonResults {
+    /// The heading of its column.
+    pub lesson: String,
+    pub title: String,
+    pub fingerprint: String,
+    pub max_points: u32,
+    /// The questions that were answered, the one with the highest share of wrong answers first.
+    pub questions: Vec<QuestionResults>,
+}
+
+/// The first answers of the class to one question.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct QuestionResults {
+    pub question: String,
+    pub answered: usize,
+    pub wrong: usize,
+    /// The wrong choice that was given most often.
+    pub common_wrong_answer: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Student {
+    pub name: String,
+    /// The sum over the hand-ins that count.
+    pub points: u32,
+    /// Oldest first.
+    pub hand_ins: Vec<GradedHandIn>,
+}
+
+impl Student {
+    /// The hand-in that counts for a lesson.
+    pub fn result_for(&self, lesson: &str) -> Option<&GradedHandIn> {
+        self.hand_ins.iter().find(|one| one.counts && one.lesson.as_deref() == Some(lesson))
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct GradedHandIn {
+    pub file: String,
+    /// [`LessonResults::lesson`]; None if the lesson is unknown.
+    pub lesson: Option<String>,
+    /// When its lab started, by the student's clock, in RFC 3339.
+    pub started: String,
+    /// Whether it is the student's attempt that counts for the lesson.
+    pub counts: bool,
+    pub flags: Vec<Flag>,
+    /// By the teacher's lesson; None if that is unknown.
+    pub learner: Option<LearnerReport>,
+}
+
+/// Something that the teacher should look at.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Flag {
+    pub kind: FlagKind,
+    pub why: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FlagKind {
+    ChangedLesson,
+    UnknownLesson,
+    DamagedFile,
+    IdenticalRecordings,
+    SeveralAttempts,
+}
+
+impl FlagKind {
+    pub fn words(self) -> &'static str {
+        match self {
+            Self::ChangedLesson => "changed lesson",
+            Self::UnknownLesson => "unknown lesson",
+            Self::DamagedFile => "damaged file",
+            Self::IdenticalRecordings => "identical recordings",
+            Self::SeveralAttempts => "several attempts",
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct SkippedFile {
+    pub file: String,
+    /// What it is, and what to do about it.
+    pub why: String,
+    /// Whether a student's work may be in it, as in an archive or a damaged file.
+    pub needs_attention: bool,
+}

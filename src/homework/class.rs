@@ -1,0 +1,183 @@
+//! Collects graded files into the results of a class: one row for each student, whose attempts are compared.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use unicode_normalization::UnicodeNormalization as _;
+
+use crate::homework::{
+    Flag, FlagKind, GradedHandIn, Grades, LessonResults, QuestionResults, ReplayedHandIn, SkippedFile, Student,
+    TeacherLesson,
+};
+use crate::model::basics::text::{clip_chars, joined};
+
+/// A flag names at most so many other files.
+const NAMED_FILES: usize = 3;
+
+/// Which of a student's hand-ins for one lesson counts. Those with a damaged file or a changed lesson count only if there is no other.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AttemptRule {
+    /// The one that was started first.
+    First,
+    /// The one that was started last.
+    #[default]
+    Last,
+    /// The one with the most points; of several, the first.
+    Best,
+}
+
+impl AttemptRule {
+    fn words(self) -> &'static str {
+        match self {
+            Self::First => "first",
+            Self::Last => "last",
+            Self::Best => "best",
+        }
+    }
+}
+
+/// One file's result, before it is compared with the others.
+#[derive(Clone, Debug)]
+pub struct GradedFile {
+    student: String,
+    started: Option<jiff::Timestamp>,
+    identity: Vec<u8>,
+    result: GradedHandIn,
+}
+
+impl GradedFile {
+    /// Evaluates a hand-in by the teacher's lesson, if that is known.
+    pub fn new(file: String, played: &ReplayedHandIn, lesson: Option<&TeacherLesson>) -> Self {
+        let (learner, change) = lesson.map(|lesson| lesson.evaluate(played)).unzip();
+        let unknown = || format!("name the file of \"{}\" with --lesson", clip_chars(&played.script.title, 80));
+        let damage = |why: &String| format!("{why}; graded up to {}", played.now.format_elapsed());
+        let flags = [
+            (FlagKind::UnknownLesson, lesson.is_none().then(unknown)),
+            (FlagKind::ChangedLesson, change.flatten()),
+            (FlagKind::DamagedFile, played.damage.as_ref().map(damage)),
+        ];
+        let result = GradedHandIn {
+            file,
+            lesson: lesson.map(|lesson| lesson.name.clone()),
+            started: played.started.map(|at| at.to_string()).unwrap_or_default(),
+            counts: false,
+            flags: flags.into_iter().filter_map(|(kind, why)| Some(Flag { kind, why: why? })).collect(),
+            learner,
+        };
+        let student = played.hand_in.name.nfc().collect();
+        Self { student, started: played.started, identity: played.identity.clone(), result }
+    }
+}
+
+impl Grades {
+    /// The results of these files, with a column for each of these lessons.
+    pub fn new(
+        lessons: &[&TeacherLesson],
+        mut files: Vec<GradedFile>,
+        skipped: Vec<SkippedFile>,
+        attempt: AttemptRule,
+    ) -> Self {
+        files.sort_by(|a, b| (a.started, &a.result.file).cmp(&(b.started, &b.result.file)));
+        flag_identical_recordings(&mut files);
+        let mut by_name = BTreeMap::new();
+        for GradedFile { student, result, .. } in files {
+            // Decomposed, so that Émile sorts with E.
+            let key: String = student.to_lowercase().nfd().collect();
+            by_name
+                .entry(key)
+                .or_insert(Student { name: student, points: 0, hand_ins: Vec::new() })
+                .hand_ins
+                .push(result);
+        }
+        let mut students: Vec<Student> = by_name.into_values().collect();
+        for student in &mut students {
+            student.points = lessons.iter().map(|lesson| choose_attempt(student, &lesson.name, attempt)).sum();
+        }
+        let results = |lesson: &&TeacherLesson| LessonResults {
+            lesson: lesson.name.clone(),
+            title: lesson.scenario.script.title.clone(),
+            fingerprint: lesson.fingerprint.clone(),
+            max_points: lesson.max_points(),
+            questions: question_results(&students, &lesson.name),
+        };
+        let lessons: Vec<LessonResults> = lessons.iter().map(results).collect();
+        let max_points = lessons.iter().map(|lesson| lesson.max_points).sum();
+        Self { replab_grades: 1, attempt, max_points, lessons, students, skipped }
+    }
+
+    /// Whether a lesson has hand-ins among these files.
+    pub fn is_played(lesson: &TeacherLesson, files: &[GradedFile]) -> bool {
+        files.iter().any(|file| file.result.lesson.as_ref() == Some(&lesson.name))
+    }
+}
+
+fn flag_identical_recordings(files: &mut [GradedFile]) {
+    let mut groups: BTreeMap<Vec<u8>, Vec<usize>> = BTreeMap::new();
+    for (at, file) in files.iter().enumerate() {
+        groups.entry(file.identity.clone()).or_default().push(at);
+    }
+    for group in groups.values().filter(|group| group.len() > 1) {
+        for at in group {
+            let others = group.iter().filter(|other| *other != at).take(NAMED_FILES);
+            let others = others.map(|other| format!("{} ({})", files[*other].result.file, files[*other].student));
+            let mut why = format!("the same run as {}", joined(others, ", "));
+            if group.len() - 1 > NAMED_FILES {
+                why += &format!(" and {} more", group.len() - 1 - NAMED_FILES);
+            }
+            files[*at].result.flags.push(Flag { kind: FlagKind::IdenticalRecordings, why });
+        }
+    }
+}
+
+/// Marks the hand-in that counts for a lesson, and returns its points.
+fn choose_attempt(student: &mut Student, lesson: &str, rule: AttemptRule) -> u32 {
+    let points = |one: &GradedHandIn| one.learner.as_ref().map_or(0, |learner| learner.points);
+    let is_intact = |one: &GradedHandIn| {
+        !one.flags.iter().any(|flag| matches!(flag.kind, FlagKind::DamagedFile | FlagKind::ChangedLesson))
+    };
+    let attempts: Vec<&mut GradedHandIn> =
+        student.hand_ins.iter_mut().filter(|one| one.lesson.as_deref() == Some(lesson)).collect();
+    let all_points: Vec<u32> = attempts.iter().map(|one| points(one)).collect();
+    let chosen = attempts.into_iter().enumerate().max_by_key(|(number, one)| {
+        let rank = match rule {
+            AttemptRule::First => 0,
+            AttemptRule::Last => *number,
+            AttemptRule::Best => all_points[*number] as usize,
+        };
+        (is_intact(one), rank, Reverse(*number))
+    });
+    let Some((number, chosen)) = chosen else { return 0 };
+    chosen.counts = true;
+    if all_points.len() > 1 {
+        let (all, rule) = (joined(&all_points, ", "), rule.words());
+        let why = format!("their points are {all}; attempt {} counts (--attempt {rule})", number + 1);
+        chosen.flags.push(Flag { kind: FlagKind::SeveralAttempts, why });
+    }
+    all_points[number]
+}
+
+fn question_results(students: &[Student], lesson: &str) -> Vec<QuestionResults> {
+    // For each question: how many answered it, and how often each wrong choice was given.
+    let mut answers: BTreeMap<(usize, &str), (usize, BTreeMap<&str, usize>)> = BTreeMap::new();
+    for learner in students.iter().filter_map(|student| student.result_for(lesson)?.learner.as_ref()) {
+        for (number, question) in learner.questions.iter().enumerate().filter(|(_, question)| !question.skipped) {
+            let Some(answer) = &question.first_answer else { continue };
+            let (answered, wrong) = answers.entry((number, question.question.as_str())).or_default();
+            *answered += 1;
+            if !question.right {
+                *wrong.entry(answer.as_str()).or_default() += 1;
+            }
+        }
+    }
+    let results = answers.into_iter().map(|((_, question), (answered, wrong))| QuestionResults {
+        question: question.to_owned(),
+        answered,
+        wrong: wrong.values().sum(),
+        common_wrong_answer: wrong.into_iter().max_by_key(|(_, count)| *count).map(|(answer, _)| answer.to_owned()),
+    });
+    let mut results: Vec<QuestionResults> = results.collect();
+    results.sort_by(|a, b| (b.wrong * a.answered).cmp(&(a.wrong * b.answered)));
+    results
+}

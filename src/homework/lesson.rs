@@ -1,0 +1,141 @@
+//! The teacher's lesson: finds the one that a hand-in belongs to, compares the two, and evaluates the hand-in by it.
+//!
+//! A hand-in's messages only make sense with the steps that the student played, so it is replayed with these. Its results count for the
+//! questions and tasks that the teacher's lesson has unchanged, with the teacher's right answers and points.
+
+use std::collections::BTreeMap;
+
+use crate::homework::ReplayedHandIn;
+use crate::model::Stamp;
+use crate::model::basics::text::clip_chars;
+use crate::model::lessons::script::{Script, Step, StepKind};
+use crate::report::learner::LearnerReport;
+use crate::scenario::{self, Consent, Edition, LoadError, Scenario, StudentCopy};
+
+/// A lesson to grade by.
+#[derive(Clone, Debug)]
+pub struct TeacherLesson {
+    /// The heading of its column.
+    pub name: String,
+    pub scenario: Scenario,
+    pub fingerprint: String,
+}
+
+impl TeacherLesson {
+    /// Loads a lesson by number, name or path. It needs no consent, because nothing of it is run.
+    pub fn load(name: &str) -> Result<Self, LoadError> {
+        let scenario = scenario::load_with(name, Edition::default(), Consent::Given)?;
+        let fingerprint = StudentCopy::load(name)?.fingerprint;
+        Ok(Self { name: scenario.script.file_stem().to_owned(), scenario, fingerprint })
+    }
+
+    /// The lesson that a hand-in belongs to: one with the same steps, else with its fingerprint, else with its title.
+    pub fn find<'a>(lessons: &'a [Self], played: &ReplayedHandIn) -> Option<&'a Self> {
+        let likeness = |lesson: &Self| {
+            let has_fingerprint = lesson.fingerprint == played.hand_in.fingerprint;
+            [
+                lesson.describe_change(played).is_none(),
+                has_fingerprint,
+                lesson.scenario.script.title == played.script.title,
+            ]
+        };
+        let rated = lessons.iter().rev().map(|lesson| (likeness(lesson), lesson));
+        rated
+            .filter(|(likeness, _)| likeness.contains(&true))
+            .max_by_key(|(likeness, _)| *likeness)
+            .map(|(_, best)| best)
+    }
+
+    pub(super) fn max_points(&self) -> u32 {
+        LearnerReport::from_script(&self.scenario.script, Stamp(0)).max_points
+    }
+
+    /// The edition for the student's version of PostgreSQL.
+    fn script_for(&self, played: &ReplayedHandIn) -> &Script {
+        let editions = &self.scenario.by_version;
+        let edition =
+            played.major.and_then(|major| editions.range(..=major).next_back().or(editions.first_key_value()));
+        edition.map_or(&self.scenario.script, |(_, script)| script)
+    }
+
+    fn has_cluster_of(&self, played: &ReplayedHandIn) -> bool {
+        self.scenario.topology == played.topology && self.scenario.writer == played.writer
+    }
+
+    /// The first difference from the lesson that was played; None if there is none.
+    fn describe_change(&self, played: &ReplayedHandIn) -> Option<String> {
+        if !self.has_cluster_of(played) {
+            return Some("the cluster, its settings or its writer".to_owned());
+        }
+        let (mut ours, mut theirs) = (shared_steps(self.script_for(played)), shared_steps(&played.script));
+        loop {
+            match (ours.next().map(|(_, step)| step), theirs.next().map(|(_, step)| step)) {
+                (None, None) => return None,
+                (ours, theirs) if ours == theirs => {}
+                (ours, theirs) => return Some(format!("the step \"{}\"", clip_chars(&ours.or(theirs)?.name, 60))),
+            }
+        }
+    }
+
+    /// The result of a hand-in, and how its lesson differs from this one.
+    pub(super) fn evaluate(&self, played: &ReplayedHandIn) -> (LearnerReport, Option<String>) {
+        let mut script = self.script_for(played).clone();
+        let mut pairs = pair_questions(&script, &played.script);
+        if self.has_cluster_of(played) {
+            pairs.extend(pair_goals(&script, &played.script));
+        }
+        let record = &played.script.learner;
+        script.learner = record.clone();
+        script.learner.attempt = None;
+        script.learner.steps =
+            pairs.iter().map(|(ours, theirs)| (*ours, record.of_step(*theirs, played.now))).collect();
+        script.hand_in = Some(played.hand_in.clone());
+        let hints = record.steps.values().map(|step| step.hints).sum();
+        let report = LearnerReport { hints, ..LearnerReport::from_script(&script, played.now) };
+        let effect = match (report.questions.len() + report.tasks.len()).saturating_sub(pairs.len()) {
+            0 => "all questions and tasks were graded".to_owned(),
+            1 => "1 question or task is affected, and has no points".to_owned(),
+            unpaired => format!("{unpaired} questions or tasks are affected, and have no points"),
+        };
+        let change =
+            self.describe_change(played).map(|what| format!("it differs from {} in {what}; {effect}", self.name));
+        (report, change)
+    }
+}
+
+/// The steps that a lesson shares with its student's copy, with their indexes. Recipes are left out: they come with the program.
+fn shared_steps(script: &Script) -> impl Iterator<Item = (usize, Step)> {
+    let is_recipe = |step: &Step| step.is_recipe() && matches!(step.kind, StepKind::Say(_));
+    script.steps.iter().enumerate().filter(move |(_, step)| !step.is_solution && !is_recipe(step)).map(|(at, step)| {
+        // The index of a question depends on the solutions before it.
+        let kind = if step.revealed_question_index().is_some() { StepKind::Reveal(0) } else { step.kind.clone() };
+        (at, Step { kind, note: None, points: None, ..step.clone() })
+    })
+}
+
+/// For each of our questions, the step of theirs with the same text and choices.
+fn pair_questions(ours: &Script, theirs: &Script) -> BTreeMap<usize, usize> {
+    let mut pairs = BTreeMap::new();
+    for at in 0..ours.steps.len() {
+        let Some(question) = ours.question_at_step(at) else { continue };
+        let is_same = |other: &usize| {
+            theirs.question_at_step(*other).is_some_and(|q| q.text == question.text && q.choices == question.choices)
+                && !pairs.values().any(|taken| taken == other)
+        };
+        let found = (0..theirs.steps.len()).find(is_same);
+        pairs.extend(found.map(|other| (at, other)));
+    }
+    pairs
+}
+
+/// For each of our goals, the step of theirs, as long as the goals and all that was done to the cluster before them are the same.
+fn pair_goals(ours: &Script, theirs: &Script) -> Vec<(usize, usize)> {
+    let actions = |script: &Script| -> Vec<(usize, Step)> {
+        let without_texts = |step: Step| Step { name: String::new(), chapter: None, hints: Vec::new(), ..step };
+        shared_steps(script).filter(|(_, step)| !step.is_text()).map(|(at, step)| (at, without_texts(step))).collect()
+    };
+    let same = actions(ours).into_iter().zip(actions(theirs)).take_while(|((_, ours), (_, theirs))| ours == theirs);
+    same.filter(|((_, step), _)| matches!(step.kind, StepKind::Goal { .. }))
+        .map(|((at, _), (other, _))| (at, other))
+        .collect()
+}

@@ -1,0 +1,130 @@
+//! Replays a hand-in's messages. The effects that `update` asks for are dropped.
+
+use sha2::{Digest as _, Sha256};
+
+use crate::model::basics::text::clip_chars;
+use crate::model::lab::messages::{LabConfig, Msg, WriterPlan};
+use crate::model::lessons::script::{HandIn, Script};
+use crate::model::nodes::topology::Topology;
+use crate::model::{Lab, Stamp, escape_control_chars, update};
+use crate::recording::{RecordingError, bounded};
+
+/// No more of a file is read: some five hours of a lesson.
+pub const MAX_FILE_BYTES: u64 = 32 << 20;
+const MAX_MESSAGES: usize = 2_000_000;
+/// More than a valid lesson has.
+const MAX_STEPS: usize = 2_000;
+const MAX_NODES: usize = 128;
+const NAME_CHARS: usize = 100;
+/// So many messages after the first identify a recording: no two labs have them at the same microseconds.
+const IDENTIFYING_MESSAGES: usize = 32;
+
+/// A hand-in after its last readable message.
+#[derive(Clone, Debug)]
+pub struct ReplayedHandIn {
+    /// Its name is one short line without control characters.
+    pub hand_in: HandIn,
+    /// When its lab started, by the student's clock.
+    pub started: Option<jiff::Timestamp>,
+    /// The lesson as the student had it, with what the student did.
+    pub script: Script,
+    pub topology: Topology,
+    pub writer: WriterPlan,
+    /// The major version of PostgreSQL; None if the lab didn't start.
+    pub major: Option<u32>,
+    /// The time of the last message.
+    pub now: Stamp,
+    /// Equal for copies of one recording, even with another name or end.
+    pub identity: Vec<u8>,
+    /// Why it could not be replayed to its end.
+    pub damage: Option<String>,
+}
+
+/// Replays a hand-in up to its first damage, or until `is_overdue`. None if it is no recording; the inner error says why a recording is
+/// no hand-in.
+pub fn replay_hand_in(bytes: &[u8], is_overdue: impl Fn() -> bool) -> Option<Result<ReplayedHandIn, String>> {
+    let mut replay = Replay::default();
+    let visit = |line: &[u8], at, msg| {
+        if replay.messages >= MAX_MESSAGES || (replay.messages.is_multiple_of(64) && is_overdue()) {
+            return Err("it is too long to replay".to_owned());
+        }
+        replay.apply(line, at, msg)
+    };
+    match bounded::read_messages(bytes, visit) {
+        Ok((header, damage)) => Some(replay.finish(header.started.parse().ok(), damage)),
+        Err(RecordingError::Foreign) => None,
+        Err(newer @ RecordingError::Newer(_)) => Some(Err(newer.to_string())),
+    }
+}
+
+#[derive(Default)]
+struct Replay {
+    lab: Lab,
+    writer: WriterPlan,
+    messages: usize,
+    identity: Sha256,
+    is_plain_recording: bool,
+}
+
+impl Replay {
+    fn apply(&mut self, line: &[u8], at: Stamp, msg: Msg) -> Result<(), String> {
+        let msg = match (msg, self.messages) {
+            (Msg::Open(config), 0) => Msg::Open(Box::new(self.open(*config)?)),
+            (Msg::Open(_), _) | (_, 0) => return Err("its messages are out of order".to_owned()),
+            (msg, number) => {
+                if number <= IDENTIFYING_MESSAGES {
+                    self.identity.update(line);
+                }
+                msg
+            }
+        };
+        self.messages += 1;
+        update(&mut self.lab, at, msg);
+        Ok(())
+    }
+
+    /// Keeps only what the lesson's file and the command line gave: progress or results in the first message don't count.
+    fn open(&mut self, mut config: LabConfig) -> Result<LabConfig, String> {
+        let Some(given) = config.script.take().filter(|script| script.hand_in.is_some()) else {
+            self.is_plain_recording = true;
+            return Err(String::new());
+        };
+        if given.steps.len() > MAX_STEPS || !(1..=MAX_NODES).contains(&config.topology.nodes.len()) {
+            return Err("its lesson is not valid".to_owned());
+        }
+        self.identity.update(&config.lab);
+        self.writer = config.writer.clone();
+        config.script = Some(Script {
+            interactive: given.interactive,
+            limits_learner_sql: given.limits_learner_sql,
+            is_student_copy: given.is_student_copy,
+            hand_in: given.hand_in,
+            ..Script::new(&given.name, &given.title, &given.summary, given.steps)
+        });
+        Ok(config)
+    }
+
+    fn finish(self, started: Option<jiff::Timestamp>, damage: Option<String>) -> Result<ReplayedHandIn, String> {
+        if self.is_plain_recording {
+            return Err("a recording that was made without --hand-in and --name".to_owned());
+        }
+        let shared = self.lab.shared;
+        let script = shared.script.or(shared.suspended_script);
+        let Some((mut hand_in, script)) = script.and_then(|script| Some((script.hand_in.clone()?, script))) else {
+            return Err(format!("damaged before the student's name: {}", damage.as_deref().unwrap_or("it is empty")));
+        };
+        let name = hand_in.name.split_whitespace().collect::<Vec<_>>().join(" ");
+        hand_in.name = escape_control_chars(&clip_chars(if name.is_empty() { "(no name)" } else { &name }, NAME_CHARS));
+        Ok(ReplayedHandIn {
+            hand_in,
+            started,
+            script,
+            topology: shared.topology,
+            writer: self.writer,
+            major: shared.postgres.split(|c: char| !c.is_ascii_digit()).next().and_then(|major| major.parse().ok()),
+            now: shared.now,
+            identity: self.identity.finalize().to_vec(),
+            damage,
+        })
+    }
+}

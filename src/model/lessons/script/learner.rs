@@ -1,0 +1,168 @@
+//! What the learner has done in a lesson. Unlike the lesson's progress, it survives jumps and restarts.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::Stamp;
+use crate::model::basics::text::clip_chars;
+use crate::model::commands::Command;
+use crate::model::lessons::script::{Script, StepKind};
+
+/// Later commands are only counted.
+const COMMANDS_MAX: usize = 1_000;
+const COMMAND_CHARS: usize = 500;
+
+/// Whose homework a lesson is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandIn {
+    /// The student's name.
+    pub name: String,
+    /// The fingerprint of the lesson's file, which a student's copy shares with its original.
+    pub fingerprint: String,
+}
+
+/// Who reached the goal of a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Solver {
+    Learner,
+    /// Also if the learner repeats a solution that the lab has shown.
+    Lab,
+}
+
+/// What the learner did at one step. A task has its record at its goal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepRecord {
+    /// How many different hints were shown.
+    pub hints: usize,
+    /// How often the question or task was put to the learner.
+    pub attempts: usize,
+    /// How long the attempts that are over took.
+    pub ms: u64,
+    /// The choice that was given first, from 0.
+    pub first_answer: Option<usize>,
+    /// Who reached the goal first.
+    pub solved_by: Option<Solver>,
+    /// Whether the lab ran its solution, or a jump passed the question, before the learner had a result.
+    pub is_given_away: bool,
+}
+
+/// A command of the learner.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LearnerCommand {
+    /// Milliseconds since the lab was opened.
+    pub at_ms: u64,
+    pub command: String,
+    /// Whether the lab refused it at once.
+    pub refused: bool,
+}
+
+/// The learner's work. It stays empty in a headless run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LearnerRecord {
+    /// By the index of the step.
+    pub steps: BTreeMap<usize, StepRecord>,
+    /// The step of the attempt in progress, and when that began.
+    pub attempt: Option<(usize, Stamp)>,
+    /// When the lesson's end was first reached.
+    pub finished_at: Option<Stamp>,
+    pub commands: Vec<LearnerCommand>,
+    /// How many more commands there were.
+    pub commands_omitted: usize,
+    /// How many shells were opened. What is typed there isn't recorded.
+    pub shells: usize,
+}
+
+impl LearnerRecord {
+    /// The record of a step, with the time of an attempt that is still in progress.
+    pub fn of_step(&self, step: usize, now: Stamp) -> StepRecord {
+        let record = self.steps.get(&step).copied().unwrap_or_default();
+        let open_ms = self.attempt.filter(|(at, _)| *at == step).map_or(0, |(_, since)| now.ms_since(since));
+        StepRecord { ms: record.ms + open_ms, ..record }
+    }
+}
+
+impl Script {
+    fn update_record(&mut self, step: usize, change: impl FnOnce(&mut StepRecord)) {
+        if self.interactive {
+            change(self.learner.steps.entry(step).or_default());
+        }
+    }
+
+    /// Records the hints that the current step shows.
+    pub(in crate::model) fn record_hints(&mut self) {
+        let shown = self.hints;
+        self.update_record(self.at, |record| record.hints = record.hints.max(shown));
+    }
+
+    /// Records an answer to the current question.
+    pub(in crate::model) fn record_answer(&mut self, choice: usize) {
+        self.answers.insert(self.at, choice);
+        self.update_record(self.at, |record| record.first_answer = record.first_answer.or(Some(choice)));
+    }
+
+    /// Records that the lab passes the current question, or runs the current step of a solution.
+    pub(in crate::model) fn record_given_away(&mut self) {
+        let is_question = self.question_at_step(self.at).is_some();
+        let step = if is_question { self.at } else { self.goal_step_of_task(self.at) };
+        self.update_record(step, |record| {
+            record.is_given_away |= record.first_answer.is_none() && record.solved_by.is_none();
+        });
+    }
+
+    /// Records that the current goal is reached.
+    pub(in crate::model) fn record_goal_reached(&mut self) {
+        let is_learners = self.is_interactive() && !self.showing_solution;
+        self.update_record(self.at, |record| {
+            let solver = if is_learners && !record.is_given_away { Solver::Learner } else { Solver::Lab };
+            record.solved_by = record.solved_by.or(Some(solver));
+        });
+    }
+
+    /// Begins and ends attempts, and notes the lesson's end. Called whenever the lesson has to wait.
+    pub(in crate::model) fn record_attempts(&mut self, now: Stamp) {
+        if !self.interactive {
+            return;
+        }
+        let is_learners = self.jump.is_none() && !self.showing_solution;
+        let open = (is_learners && (self.is_awaiting_answer() || self.has_open_task())).then_some(self.at);
+        if open != self.learner.attempt.map(|(step, _)| step) {
+            if let Some((step, since)) = self.learner.attempt {
+                self.update_record(step, |record| record.ms += now.ms_since(since));
+            }
+            if let Some(step) = open {
+                self.update_record(step, |record| record.attempts += 1);
+            }
+            self.learner.attempt = open.map(|step| (step, now));
+        }
+        if self.is_over() && self.results.len() == self.steps.len() {
+            self.learner.finished_at.get_or_insert(now);
+        }
+    }
+
+    /// Records a command that the learner gave before the lesson's end.
+    pub(in crate::model) fn record_command(&mut self, now: Stamp, command: &Command, refused: bool) {
+        if !self.interactive || self.learner.finished_at.is_some() {
+            return;
+        }
+        if self.learner.commands.len() == COMMANDS_MAX {
+            self.learner.commands_omitted += 1;
+            return;
+        }
+        let command = clip_chars(&command.to_string(), COMMAND_CHARS);
+        self.learner.commands.push(LearnerCommand { at_ms: now.0 / 1_000, command, refused });
+    }
+
+    /// The first step that a jump can't pass in a student's copy, and what it is. Even a solved task is one: a jump rebuilds the cluster,
+    /// and the copy has no solution to run.
+    pub(in crate::model) fn jump_limit(&self) -> Option<(usize, &'static str)> {
+        let is_answered = |at: usize| self.learner.steps.get(&at).is_some_and(|record| record.first_answer.is_some());
+        let limit = self.steps.iter().enumerate().find_map(|(at, step)| match step.kind {
+            StepKind::Task(_) => Some((at, "a task")),
+            StepKind::Ask(_) if !is_answered(at) => Some((at, "an unanswered question")),
+            _ => None,
+        });
+        limit.filter(|_| self.is_student_copy)
+    }
+}

@@ -1,0 +1,218 @@
+//! The `learner` part of a report: first answers, hints, who solved each task, and the commands given.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::Stamp;
+use crate::model::basics::text::count_with_noun;
+use crate::model::lab::journal::Tone;
+use crate::model::lessons::script::{LearnerCommand, Script, Solver, StepKind, StepRecord};
+use crate::report::sections::{ReportRow, ReportSection, section};
+
+/// What the learner did in a lesson. Jumps and restarts erase nothing of it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LearnerReport {
+    /// From `--name`.
+    pub name: Option<String>,
+    /// Whether the lesson's end was reached.
+    pub finished: bool,
+    /// Milliseconds from the lab's start until then, or until the lab's end.
+    pub ms: u64,
+    /// The different hints that were shown, of all steps.
+    pub hints: usize,
+    pub points: u32,
+    pub max_points: u32,
+    pub questions: Vec<QuestionReport>,
+    pub tasks: Vec<TaskReport>,
+    /// The first thousand commands before the lesson's end.
+    pub commands: Vec<LearnerCommand>,
+    /// How many more there were.
+    pub commands_omitted: usize,
+    /// How many shells were opened. What is typed there isn't recorded.
+    pub shells: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuestionReport {
+    /// The name of its step.
+    pub question: String,
+    /// The text of the choice that was given first.
+    pub first_answer: Option<String>,
+    /// Whether that was right, and not given after the answer could be seen.
+    pub right: bool,
+    /// Whether a jump passed the question before its first answer.
+    pub skipped: bool,
+    #[serde(flatten)]
+    pub effort: Effort,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskReport {
+    /// The name of its step.
+    pub task: String,
+    /// Who reached the goal first; None if nobody did.
+    pub solved_by: Option<Solver>,
+    /// Whether the lab ran its solution before that.
+    pub solution_shown: bool,
+    #[serde(flatten)]
+    pub effort: Effort,
+}
+
+/// What a question or task took, and what it earned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Effort {
+    pub hints: usize,
+    /// How often it was put to the learner.
+    pub attempts: usize,
+    /// The time of all attempts, in milliseconds.
+    pub ms: u64,
+    pub points: u32,
+    pub max_points: u32,
+}
+
+impl Effort {
+    fn new(record: StepRecord, points: Option<u32>, is_earned: bool) -> Self {
+        let max_points = points.unwrap_or(1);
+        // A goal that holds at once was never waited for.
+        let attempts = record.attempts.max(usize::from(is_earned));
+        Self {
+            hints: record.hints,
+            attempts,
+            ms: record.ms,
+            points: if is_earned { max_points } else { 0 },
+            max_points,
+        }
+    }
+
+    fn cells(self) -> [String; 4] {
+        let points = format!("{} of {}", self.points, self.max_points);
+        [self.hints.to_string(), self.attempts.to_string(), format_time(self.ms), points]
+    }
+}
+
+/// Milliseconds as `03:12`.
+pub(super) fn format_time(ms: u64) -> String {
+    Stamp(0).plus_ms(ms).format_elapsed()
+}
+
+impl LearnerReport {
+    /// Evaluates a lesson's record by its right answers and points.
+    pub fn from_script(script: &Script, now: Stamp) -> Self {
+        let learner = &script.learner;
+        let (mut questions, mut tasks) = (Vec::new(), Vec::new());
+        for (at, step) in script.steps.iter().enumerate() {
+            if let StepKind::Ask(question) = &step.kind {
+                let record = learner.of_step(at, now);
+                let right = record.first_answer == Some(question.answer) && !record.is_given_away;
+                questions.push(QuestionReport {
+                    question: step.name.clone(),
+                    first_answer: record.first_answer.and_then(|choice| question.choices.get(choice)).cloned(),
+                    right,
+                    skipped: record.is_given_away,
+                    effort: Effort::new(record, step.points, right),
+                });
+            } else if matches!(step.kind, StepKind::Task(_)) {
+                let record = learner.of_step(script.goal_step_of_task(at), now);
+                tasks.push(TaskReport {
+                    task: step.name.clone(),
+                    solved_by: record.solved_by,
+                    solution_shown: record.is_given_away,
+                    effort: Effort::new(record, step.points, record.solved_by == Some(Solver::Learner)),
+                });
+            }
+        }
+        let efforts = || questions.iter().map(|one| one.effort).chain(tasks.iter().map(|one| one.effort));
+        let points = efforts().map(|effort| effort.points).fold(0, u32::saturating_add);
+        let max_points = efforts().map(|effort| effort.max_points).fold(0, u32::saturating_add);
+        Self {
+            name: script.hand_in.as_ref().map(|hand_in| hand_in.name.clone()),
+            finished: learner.finished_at.is_some(),
+            ms: learner.finished_at.unwrap_or(now).0 / 1_000,
+            hints: learner.steps.values().map(|record| record.hints).sum(),
+            points,
+            max_points,
+            questions,
+            tasks,
+            commands: learner.commands.clone(),
+            commands_omitted: learner.commands_omitted,
+            shells: learner.shells,
+        }
+    }
+
+    pub fn count_tasks_solved_by(&self, solver: Solver) -> usize {
+        self.tasks.iter().filter(|task| task.solved_by == Some(solver)).count()
+    }
+
+    /// The parts of "2 of 3 tasks solved by you, 1 hint, 1 of 2 questions right", as far as they apply. `who` stands for "you".
+    pub fn summary_parts(&self, who: &str) -> Vec<String> {
+        let (tasks, questions) = (self.tasks.len(), self.questions.len());
+        let solved = self.count_tasks_solved_by(Solver::Learner);
+        let right = self.questions.iter().filter(|question| question.right).count();
+        let parts = [
+            (tasks > 0).then(|| format!("{solved} of {tasks} tasks solved by {who}")),
+            (self.hints > 0).then(|| count_with_noun(self.hints as u64, "hint")),
+            (questions > 0).then(|| format!("{right} of {questions} questions right")),
+        ];
+        parts.into_iter().flatten().collect()
+    }
+
+    /// The result in a sentence; None if the lesson has no question and no task.
+    pub(super) fn verdict(&self) -> Option<(Tone, String)> {
+        let mut parts = self.summary_parts(self.name.as_deref().unwrap_or("the learner"));
+        if let Some(first) = parts.first_mut().filter(|_| self.tasks.is_empty()) {
+            *first = format!("{}: {first}", self.name.as_deref().unwrap_or("The learner"));
+        }
+        parts.extend((!self.finished).then(|| "lesson not finished".to_owned()));
+        let tone = if self.finished && self.points == self.max_points { Tone::Good } else { Tone::Warn };
+        (!(self.tasks.is_empty() && self.questions.is_empty())).then(|| (tone, parts.join(", ")))
+    }
+
+    /// The tables of tasks, questions and commands, as far as they have rows.
+    pub(super) fn sections(&self) -> Vec<ReportSection> {
+        let row = |is_good: bool, first: [&str; 3], effort: Effort| {
+            let cells = first.into_iter().map(str::to_owned).chain(effort.cells());
+            ReportRow::new(if is_good { Tone::Good } else { Tone::Warn }, cells)
+        };
+        let tasks = self.tasks.iter().map(|task| {
+            let solver = match task.solved_by {
+                Some(Solver::Learner) => "the learner",
+                Some(Solver::Lab) => "the lab",
+                None => "nobody",
+            };
+            let shown = if task.solution_shown { "shown" } else { "not shown" };
+            row(task.solved_by == Some(Solver::Learner), [&task.task, solver, shown], task.effort)
+        });
+        let questions = self.questions.iter().map(|question| {
+            let result = match question.first_answer {
+                _ if question.skipped => "passed by a jump",
+                None => "not answered",
+                Some(_) if question.right => "right",
+                Some(_) => "wrong",
+            };
+            let answer = question.first_answer.as_deref().unwrap_or("–");
+            ReportRow { prose: true, ..row(question.right, [&question.question, answer, result], question.effort) }
+        });
+        let head = |first: [&'static str; 3]| [&first[..], &["Hints", "Attempts", "Time", "Points"][..]].concat();
+        let all = [
+            section("Tasks", &head(["Task", "Solved by", "The lab's solution"]), tasks),
+            section("First answers", &head(["Question", "First answer", "Result"]), questions),
+            self.commands_section(),
+        ];
+        all.into_iter().filter(|section| !section.rows.is_empty()).collect()
+    }
+
+    fn commands_section(&self) -> ReportSection {
+        let commands = self.commands.iter().map(|one| {
+            let (tone, result) = if one.refused { (Tone::Warn, "refused") } else { (Tone::Plain, "") };
+            ReportRow::new(tone, [format_time(one.at_ms), one.command.clone(), result.to_owned()])
+        });
+        let notes = [
+            (self.commands_omitted, "command", "more, not listed"),
+            (self.shells, "shell", "opened; what was typed there isn't recorded"),
+        ];
+        let notes = notes.into_iter().filter(|(count, ..)| *count > 0).map(|(count, noun, text)| {
+            let note = format!("{} {text}", count_with_noun(count as u64, noun));
+            ReportRow::new(Tone::Plain, ["", note.as_str(), ""])
+        });
+        section("Commands given", &["At", "Command", ""], commands.chain(notes))
+    }
+}

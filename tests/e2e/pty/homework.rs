@@ -1,0 +1,144 @@
+//! Homework as docs/homework.md describes it, from `replab new` to the table of grades. The students play by keys, on real servers.
+
+use std::fs;
+use std::process::Command;
+
+use super::{ExitMethod, SMALL, end, leave};
+use crate::support::env::{Backend, TestEnv};
+use crate::support::terminal::{Terminal, number_after};
+
+use rustix::process::Signal;
+
+/// Runs a teacher's command, and returns what it prints.
+fn teacher(env: &TestEnv, args: &str) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_replab"));
+    let output = command.envs(env.env()).args(args.split(' ')).current_dir(env.path()).output().unwrap();
+    assert!(output.status.success(), "{args}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn start(env: &TestEnv, lesson: &str, name: &str) -> Terminal {
+    let (lesson, out) = (env.path().join(lesson), env.path().join("in").join(format!("{name}.replab")));
+    Terminal::start(env, &["play", lesson.to_str().unwrap(), "--hand-in", out.to_str().unwrap(), "--name", name], SMALL)
+}
+
+/// From the first text to the answer of the question.
+fn answer(terminal: &mut Terminal, key: &str) {
+    terminal
+        .until("the first text", |s| (s.contains("We will name s1") && s.contains("Space  continues")).then_some(()));
+    terminal.keys(" ");
+    terminal.until_text("1 to 3");
+    terminal.keys(key);
+    terminal
+        .until("the answer", |s| (s.contains("There is no timeout") && s.contains("Space  continues")).then_some(()));
+}
+
+/// From the answer to the task, and through so many hints.
+fn open_task(terminal: &mut Terminal, hints: usize) {
+    terminal.keys(" ");
+    terminal.until_text("H: a hint");
+    for hint in &["Which server do the commits wait for?", "starts a server"][..hints] {
+        terminal.keys("H");
+        terminal.until_text(hint);
+    }
+}
+
+fn finish(env: &TestEnv, mut terminal: Terminal, closing_line: &str) {
+    terminal.until_text("What to remember");
+    while !terminal.text().contains("Finished:") {
+        let before = terminal.until("a text", |s| s.contains("Space  continues").then(|| s.to_owned()));
+        let page = |s: &str| number_after(s, "─ text");
+        terminal.keys(" ");
+        terminal.until("the next text", |s| (s.contains("Finished:") || page(s) > page(&before)).then_some(()));
+    }
+    terminal.until_text(&format!("✔ Finished: {closing_line}"));
+    leave(env, &mut terminal);
+    terminal.until_text("replab: wrote ");
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn five_hand_ins_from_a_new_lesson_to_the_table() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    teacher(&env, "new hw.toml");
+    teacher(&env, "student-copy hw.toml copy.toml");
+    let copy = fs::read_to_string(env.path().join("copy.toml")).unwrap();
+    assert!(!copy.contains("start s1"), "{copy}");
+    fs::write(env.path().join("changed.toml"), copy.replace(", \"rule != off\"", "")).unwrap();
+    fs::create_dir(env.path().join("in")).unwrap();
+
+    let mut ada = start(&env, "copy.toml", "Ada");
+    answer(&mut ada, "2");
+    open_task(&mut ada, 0);
+    ada.command("start s1");
+    finish(&env, ada, "1 of 1 tasks solved by you, 1 of 1 questions right");
+
+    let mut ben = start(&env, "copy.toml", "Ben");
+    answer(&mut ben, "1");
+    open_task(&mut ben, 2);
+    ben.keys("H");
+    ben.until_text("that was the last hint");
+    ben.command("start s1");
+    finish(&env, ben, "1 of 1 tasks solved by you, 2 hints, 0 of 1 questions right");
+
+    let mut cleo = start(&env, "hw.toml", "Cleo");
+    answer(&mut cleo, "2");
+    open_task(&mut cleo, 2);
+    cleo.keys("H");
+    finish(&env, cleo, "0 of 1 tasks solved by you, 2 hints, 1 of 1 questions right");
+
+    let mut dan = start(&env, "copy.toml", "Dan");
+    answer(&mut dan, "1");
+    dan.keys("[");
+    answer(&mut dan, "2");
+    open_task(&mut dan, 0);
+    dan.command("start s1");
+    finish(&env, dan, "1 of 1 tasks solved by you, 0 of 1 questions right");
+
+    // Her goal no longer asks for a rule.
+    let mut eve = start(&env, "changed.toml", "Eve");
+    answer(&mut eve, "3");
+    open_task(&mut eve, 0);
+    eve.command("sync off");
+    finish(&env, eve, "1 of 1 tasks solved by you, 0 of 1 questions right");
+
+    let table = teacher(&env, "grade in --lesson hw.toml --report grades.json");
+    let manual = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/homework.md")).unwrap();
+    assert!(manual.contains(&format!("```text\n{table}```")), "docs/homework.md has another table than\n{table}");
+    let grades: serde_json::Value = serde_json::from_slice(&fs::read(env.path().join("grades.json")).unwrap()).unwrap();
+    let learner = |student: usize| &grades["students"][student]["hand_ins"][0]["learner"];
+    assert_eq!(learner(0)["commands"][0]["command"], "start s1");
+    assert_eq!(learner(2)["tasks"][0]["solved_by"], "lab");
+    assert_eq!(learner(3)["questions"][0]["first_answer"], "They return as before");
+    assert_eq!(learner(3)["questions"][0]["attempts"], 2);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn a_hand_in_is_written_however_the_lab_ends_and_is_never_overwritten() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    teacher(&env, "new hw.toml");
+    fs::create_dir(env.path().join("in")).unwrap();
+    let ends = [ExitMethod::CtrlC, ExitMethod::Signal(Signal::TERM, 143), ExitMethod::Window];
+    for (number, method) in ends.into_iter().enumerate() {
+        let mut terminal = start(&env, "hw.toml", &format!("S{number}"));
+        answer(&mut terminal, "2");
+        end(&env, &mut terminal, method);
+    }
+    let mut again = start(&env, "hw.toml", "S0");
+    assert_eq!(again.exit(), 2);
+    again.until_text("exists");
+    let table = teacher(&env, "grade in --lesson hw.toml");
+    assert!(table.matches("1/2 (not finished)").count() == 3 && table.contains(" 0 flagged"), "{table}");
+
+    let (lesson, out) = (env.path().join("hw.toml"), env.path().join("none.replab"));
+    let args = ["play", lesson.to_str().unwrap(), "--hand-in", out.to_str().unwrap(), "--name", "A"];
+    let mut failed = Terminal::start_anywhere(
+        &env,
+        &[],
+        &[&args[..], &["--runtime", "process", "--pg-bin", "/nowhere"][..]].concat(),
+        SMALL,
+    );
+    assert_ne!(failed.exit(), 0);
+    assert!(!out.exists(), "{}", failed.text());
+}
