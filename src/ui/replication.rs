@@ -41,6 +41,10 @@ pub(super) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
     // Below the standbys, the subscriptions between groups.
     let standby_lines = if standbys.is_empty() { 0 } else { 1 + 2 * standbys.len() as u16 };
     let table = subscriptions::table_height(model).min(inner.height.saturating_sub(standby_lines));
+    if standbys.is_empty() && table <= 1 {
+        let advice = if model.shared.script.is_some() { "" } else { " Press a to add one." };
+        return widgets::draw_placeholder(buf, inner, &format!("No standby follows anything.{advice}"), theme);
+    }
     let (inner, at) = (
         widgets::top_rows(inner, standby_lines),
         widgets::top_rows(widgets::skip_top_rows(inner, standby_lines), table),
@@ -49,9 +53,6 @@ pub(super) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) {
         subscriptions::draw_table(buf, at, model, theme);
     }
     if standbys.is_empty() {
-        if table <= 1 {
-            widgets::draw_placeholder(buf, inner, "No standby follows anything. Press a to add one.", theme);
-        }
         return;
     }
     let columns = StandbyColumns::of(inner.width, &standbys, model, compares);

@@ -491,7 +491,9 @@ fn describe_node_activity(
 fn describe_write_load(model: Model, waiting_commits: usize) -> String {
     match waiting_commits {
         // Only the lab's own writes are counted: "0 writes/s" would be wrong while an application writes.
-        0 if model.shared.has_external_clients && model.writer.plan.paused => String::new(),
+        0 if model.writer.plan.clients == 0 || (model.shared.has_external_clients && model.writer.plan.paused) => {
+            String::new()
+        }
         // "0 writes/s" alone would not say why.
         1.. if writes::commits_per_second(model) < 1.0 => {
             metrics::plural(waiting_commits, "commit") + singular_or_plural(waiting_commits as u64, " waits", " wait")
