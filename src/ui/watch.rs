@@ -83,6 +83,8 @@ fn summary(comparison: &Comparison, theme: &Theme) -> Span<'static> {
         span!(theme.warn; "≠ {} {verb}{limit}", metrics::plural(differing, "row"))
     } else if live < comparison.servers.len() {
         span!(theme.warn; "{live} of {} servers read", comparison.servers.len())
+    } else if live == 1 {
+        span!("one server{limit}")
     } else {
         // Not green: copies may agree because a write was lost.
         span!("identical{limit}")

@@ -159,3 +159,19 @@ fn the_orders_and_errors_of_the_shop_are_shown() {
         }
     }
 }
+
+#[test]
+fn a_subscription_by_hand_is_drawn_with_its_state() {
+    let drawn_at = |command: &str| {
+        let is_it = |step: &Step| step.commands().first().is_some_and(|first| first.to_string().starts_with(command));
+        picture(&labs_at("38-publication-and-subscription", is_it)[0], &view(), (250, 70))
+    };
+    let before = drawn_at("sql a CREATE PUBLICATION");
+    assert!(!before.contains("━▶") && !before.contains("━✖"), "{before}");
+    let working = drawn_at("sql a UPDATE");
+    assert!(working.contains("━▶") && working.contains("streaming"), "{working}");
+    let failing = drawn_at("sql b ALTER TABLE");
+    assert!(failing.contains("━✖") && failing.contains("b can't apply what a wrote"), "{failing}");
+    let dropped = drawn_at("sql b INSERT");
+    assert!(!dropped.contains("━▶") && !dropped.contains("━✖"), "{dropped}");
+}
