@@ -26,6 +26,7 @@ mod node;
 mod operation;
 mod polling;
 mod region;
+mod restore;
 mod rule;
 mod session;
 mod shared_rows;
@@ -104,6 +105,8 @@ async fn execute(op: &Operation<impl Runtime>, action: &Action) -> ActionResult 
         Action::AddFresh(name) => member::add_initdb_node(op, name).await,
         Action::AddEmpty(name) => member::add_empty_node(op, name).await,
         Action::Remove { node, upstream } => member::run_remove_action(op, node, upstream.as_ref()).await,
+
+        Action::Restore(action) => restore::execute(op, action).await,
 
         Action::Links(faults) => link::set_faults(op, faults).await,
         Action::SetRegions(regions) => region::set_distances(op, regions).await,

@@ -34,6 +34,7 @@ pub mod network;
 pub mod nodes;
 pub mod primaries;
 pub mod replication;
+pub mod restore;
 pub mod work;
 
 pub use basics::ids::{NodeName, OpId, Stamp, WriteId};
@@ -115,6 +116,9 @@ pub struct Group {
     pub fault_log: Vec<FaultSpan>,
     /// Nodes that rejoined: when, and what only they had.
     pub rejoins: Vec<(Stamp, NodeName, lineage::Rejoined)>,
+    /// Base backups, restore points and restores.
+    #[serde(default, skip_serializing_if = "restore::RecoveryLog::is_empty")]
+    pub recovery: restore::RecoveryLog,
     /// The result of the last `verify`.
     pub verification: Option<Verification>,
     /// What the journal last reported of connections that the rule counts although they are not standbys of the lab.

@@ -13,6 +13,7 @@ pub mod driver;
 pub mod framing;
 pub mod probe;
 pub mod quote;
+pub mod restore;
 pub mod script;
 pub mod secret;
 pub mod sql;

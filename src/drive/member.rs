@@ -171,7 +171,7 @@ pub fn spawn_sampler(lab: &Context<impl Nodes>, node: &NodeName) {
     }
 }
 
-async fn clean_up_failed_add(lab: &Context<impl Runtime>, name: &NodeName, upstream: Option<&NodeName>) {
+pub async fn clean_up_failed_add(lab: &Context<impl Runtime>, name: &NodeName, upstream: Option<&NodeName>) {
     if let Err(why) = remove_node(lab, name, upstream).await {
         tracing::warn!(%name, %why, "could not clean up after a failed add");
     }

@@ -75,6 +75,29 @@ pub async fn run_script(op: &Operation<impl Runtime>, node: &NodeName, script: &
     Err(Failure(if printed.is_empty() { why } else { format!("{why}: {printed}") }))
 }
 
+/// Runs a script of the lab's own in a node's shell, with messages in English. Returns the end of its output; fails unless its exit code is 0.
+pub(super) async fn run_own_script(
+    lab: &Context<impl Runtime>,
+    node: &NodeName,
+    script: &str,
+    args: &[String],
+    limit: Duration,
+) -> Result<String> {
+    let command = ["env", "LC_ALL=C", "sh", "-c", script, "sh"].map(str::to_owned);
+    let argv = command.into_iter().chain(args.iter().cloned()).collect();
+    let spec = ShellSpec { argv, first_files: vec![conf::shell_passfile(&lab.passwords)], ..ShellSpec::default() };
+    let mut shell = lab.runtime.open_shell(node, &spec).await?;
+    drop(shell.input.send(ShellInput::End).await);
+    let mut tail = Vec::new();
+    match timeout(limit, read_until_exit(&mut shell, &mut tail)).await {
+        Ok(Ok(0)) => Ok(String::from_utf8_lossy(&tail).into_owned()),
+        Ok(Ok(code)) if tail.is_empty() => Err(Failure(format!("exit code {code}"))),
+        Ok(Ok(_)) => Err(Failure(summarize_output(lab, &tail))),
+        Ok(Err(why)) => Err(Failure(why)),
+        Err(_) => Err(Failure(format!("not done after {} s", limit.as_secs()))),
+    }
+}
+
 pub(super) async fn read_until_exit(shell: &mut Shell, tail: &mut Vec<u8>) -> Result<u8, String> {
     loop {
         match shell.output.recv().await {

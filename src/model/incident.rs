@@ -106,6 +106,11 @@ pub(in crate::model) fn record_changes(model: &mut ModelMut) {
 }
 
 impl IncidentLog {
+    /// See [`AckLog::writes_until`].
+    pub fn writes_until(&self, at: Stamp) -> WriteIds {
+        self.acks.writes_until(at)
+    }
+
     /// The index of an owner's lane, which is added if necessary.
     fn lane_index(&mut self, is_owner: impl Fn(&LaneOwner) -> bool, owner: impl FnOnce() -> LaneOwner) -> usize {
         if let Some(found) = self.lanes.iter().position(|lane| is_owner(&lane.owner)) {

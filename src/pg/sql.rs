@@ -13,6 +13,7 @@ pub mod ddl;
 pub mod files;
 pub mod fingerprints;
 pub mod hold;
+pub mod restore;
 pub mod rows;
 pub mod shared_rows;
 pub mod tables;
@@ -231,7 +232,8 @@ SELECT (SELECT system_identifier FROM pg_control_system()),
              (SELECT min_recovery_end_timeline FROM pg_control_recovery())),
     (SELECT max(name COLLATE \"C\") FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}$'),
     ARRAY(SELECT current_setting(name)::bigint FROM unnest($1::text[]) WITH ORDINALITY AS t(name, n) ORDER BY n),
-    pg_read_file('backup_label.old', 0, 4096, true)";
+    pg_read_file('backup_label.old', 0, 4096, true),
+    current_setting('restore_command') <> '' AND (pg_stat_file('standby.signal', true)).size IS NULL";
 
 /// The `synchronous_commit` of new sessions (this session has set its own). It costs 0.5 ms, because it goes through all settings: it is read at
 /// connect and after a reload. Not from the view `pg_settings`, whose definition a server that has just started would have to read first.

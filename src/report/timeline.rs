@@ -60,7 +60,7 @@ fn css_class(state: LaneState) -> &'static str {
         S::Lost | S::OneSided => "lane solid bad",
         S::SlowLink | S::CutOff | S::ReplayPaused | S::NoAnswer | S::Frozen | S::Blocked => "lane warn",
         S::Diverged | S::Down | S::Failing => "lane bad",
-        S::Absent | S::Disconnected | S::Starting | S::Rejoining | S::Paused => "lane",
+        S::Absent | S::Restored | S::Disconnected | S::Starting | S::Rejoining | S::Paused => "lane",
     }
 }
 

@@ -26,6 +26,9 @@ pub(super) fn badge_for_node(model: Model, node: &Node, theme: &Theme) -> NodeBa
         NodeState::Running if node.unreachable.is_some() && node.sample.is_some() => face("▲", "no answer", theme.bad),
         _ => match &node.sample {
             None => face("◌", "starting", theme.dim),
+            Some(s) if node.is_restored && s.role == Role::Primary => face("◈", "restored", theme.info),
+            Some(s) if node.is_restored && s.replay_paused => face("◈", "at target", theme.info),
+            Some(_) if node.is_restored => face("◈", "restoring", theme.dim),
             Some(s) if s.role == Role::Primary => face("◆", "primary", theme.primary),
             Some(_) if model.describe_pausing_shortfall(&node.name).is_some() => face("◇", "no replay", theme.bad),
             Some(_) if node.is_at_recovery_target() => face("◇", "at target", theme.warn),

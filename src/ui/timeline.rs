@@ -97,6 +97,7 @@ fn look(state: LaneState, theme: &Theme) -> (char, char, Style) {
         LaneState::Disconnected => ('○', '╌', theme.dim),
         LaneState::Diverged => ('▲', '╌', theme.bad),
         LaneState::ReplayPaused => ('▲', '╌', theme.warn),
+        LaneState::Restored => ('◇', '·', theme.info),
         LaneState::Starting | LaneState::Rejoining => ('◌', '·', theme.dim),
         LaneState::NoAnswer => ('?', '·', theme.warn),
         LaneState::Frozen => ('❄', '·', theme.warn),

@@ -395,8 +395,8 @@ struct NodeCard {
     is_stale: bool,
     /// The style of its values: dimmed if they are stale.
     value: Style,
-    /// Whether the note is about a subscription, which no other panel shows.
-    subscribes: bool,
+    /// Whether the note is about a subscription or a restore, which no other panel shows.
+    is_note_unique: bool,
     /// The style of the note, where the values are stale or commits wait there.
     warning: Option<Style>,
 }
@@ -414,6 +414,7 @@ impl NodeCard {
         // A node that is named after its region needs no suffix.
         let region = model.shared.regions.region(&node.name).filter(|region| **region != node.name);
         let region = region.map_or(String::new(), |region| format!(" ({region})"));
+        let lacks_writes = model.restored_writes(node).is_some_and(|writes| writes.missing > 0);
         Self {
             name: format!("{}{region}", node.name),
             badge: node_badge::badge_for_node(model, node, theme),
@@ -423,15 +424,16 @@ impl NodeCard {
             began_by: model.ambiguous_timeline_creator(node).map(|by| format!(" of {by}")).unwrap_or_default(),
             note: node_card_note(model, node, standby, waits),
             is_stale: !node.is_responding(),
-            subscribes: model.worst_subscription(node).is_some() && !model.writer.writes_to(&node.name),
+            is_note_unique: node.is_restored
+                || (model.worst_subscription(node).is_some() && !model.writer.writes_to(&node.name)),
             value: if stale { theme.dim } else { Style::new() },
-            warning: (stale || waits > 0).then_some(theme.warn),
+            warning: if lacks_writes { Some(theme.bad) } else { (stale || waits > 0).then_some(theme.warn) },
         }
     }
 
-    /// For a box that has no line for the note: a position that is only the one last seen, called so, or else a subscription.
+    /// For a box that has no line for the note: a position that is only the one last seen, called so, or else a note that no other panel shows.
     fn instead_of_position(&self, max_width: usize) -> Option<String> {
-        if self.subscribes && !self.is_stale {
+        if self.is_note_unique && !self.is_stale {
             return Some(prose::clip(&self.note, max_width));
         }
         let words = ["last seen", "last", "was"].into_iter().filter(|_| self.is_stale && !self.lsn.is_empty());
@@ -465,6 +467,13 @@ fn describe_node_activity(
     }
     if let Some(ms) = model.stale_sample_age_ms(node).filter(|_| node.sample.is_some()) {
         return format!("seen {} ago", metrics::format_elapsed(ms));
+    }
+    if node.is_restored {
+        return match model.restored_writes(node) {
+            Some(writes) if writes.missing > 0 => format!("{} missing", writes.missing),
+            Some(writes) => format!("copy, has {}", writes.present),
+            None => "restored copy".to_owned(),
+        };
     }
     let is_foreign =
         node.sample.as_ref().is_some_and(|s| model.system_identifier.is_some_and(|id| id != s.system_identifier));

@@ -12,6 +12,7 @@ mod recovery;
 mod refusals;
 mod rejoin;
 mod repointing;
+mod restore;
 mod slots;
 mod standby_status;
 

@@ -36,6 +36,7 @@ mod process_runtime;
 mod reads;
 mod recipes;
 mod relay;
+mod restore;
 mod rule;
 mod runner;
 mod settings;

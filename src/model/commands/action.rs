@@ -10,6 +10,7 @@ use crate::model::nodes::topology::Topology;
 use crate::model::primaries::shared_rows::{ConflictKind, ConflictPolicy, ReplicationPair};
 use crate::model::primaries::subscriptions::ResolvedSubscription;
 use crate::model::replication::sync_rule::SyncRule;
+use crate::model::restore::plan::RestoreAction;
 use crate::model::work::comparison::{BenchTarget, ComparisonSubject};
 use crate::model::work::trace::TracePlan;
 use crate::model::{Lsn, NodeName};
@@ -79,6 +80,7 @@ pub enum Action {
         name: NodeName,
         upstream: NodeName,
     },
+    Restore(RestoreAction),
     AddFresh(NodeName),
     AddEmpty(NodeName),
     /// Runs one line of `sh` on a node.

@@ -173,7 +173,7 @@ impl CommandHandler for C {
             }
             Self::Mode(mode) => {
                 let with_fault = |node: &Node| (node.name.clone(), node.archive_command() == Some(CommandKind::Broken));
-                let copies = model.nodes.iter().filter(|node| model.has_own_system_identifier(node));
+                let copies = model.members().filter(|node| model.has_own_system_identifier(node));
                 ArchiveAction::Configure(mode, copies.map(with_fault).collect())
             }
             Self::Switch => ArchiveAction::Switch(primary?),
@@ -255,7 +255,7 @@ fn validate_fail(model: Model, name: Option<&NodeName>) -> ValidationResult {
 /// Says which servers need a restart, and which have settings that override the lab's.
 fn describe_mode(model: Model, mode: ArchiveMode) -> (Tone, String) {
     let names = |is_wanted: &dyn Fn(&Node) -> bool| -> Vec<&NodeName> {
-        let running = model.group.nodes.iter().filter(|node| !node.is_down() && model.has_own_system_identifier(node));
+        let running = model.group.members().filter(|node| !node.is_down() && model.has_own_system_identifier(node));
         running.filter(|node| is_wanted(node)).map(|node| &node.name).collect()
     };
     let pending = names(&|node| node.archive_mode() != mode);

@@ -4,9 +4,11 @@
 
 use crate::model::commands::{
     Command, CompareCommand, ExamCommand, HandoverCommand, LabCommand, LinkCommand, MemberCommand, NodeCommand,
-    PowerAction, RejoinMethod, RuleCommand, SharedRowsCommand, SubscriptionCommand, WatchCommand, WorkloadCommand,
+    PowerAction, RejoinMethod, RestoreCommand, RuleCommand, SharedRowsCommand, SubscriptionCommand, WatchCommand,
+    WorkloadCommand,
 };
 use crate::model::network::links::{LinkFaultKind, LinkSelector};
+use crate::model::restore::target::{RestoreRequest, Target, TargetTimeline};
 use crate::model::work::comparison::ComparisonSubject;
 use crate::model::work::exam::Trial;
 use crate::model::work::readers::ReadRoute;
@@ -24,6 +26,7 @@ impl Command {
             Self::Node(command) => node(command),
             Self::Handover(command) => Some(handover(command, primary)),
             Self::Member(command) => member(command, model, primary),
+            Self::Restore(command) => Some(restore(command, primary)),
             Self::Link(command) => link(command, model),
             Self::Watch(WatchCommand::Query(_)) => {
                 Some("in psql on each server: the query, then `\\watch 1`".to_owned())
@@ -158,6 +161,44 @@ fn member(command: &MemberCommand, model: Model, primary: &str) -> Option<String
         }
         MemberCommand::AddFresh(_) | MemberCommand::AddEmpty(_) => return None,
     })
+}
+
+fn restore(command: &RestoreCommand, primary: &str) -> String {
+    match command {
+        RestoreCommand::Backup { name, from } => format!(
+            "on {}: `pg_basebackup -D $BACKUPS/{} --checkpoint=fast`",
+            from.as_ref().map_or(primary, NodeName::as_str),
+            name.as_ref().map_or("NAME", NodeName::as_str)
+        ),
+        RestoreCommand::Point(name) => format!("on {primary}: `SELECT pg_create_restore_point('{name}');`"),
+        RestoreCommand::Restore(request) => {
+            let settings = recovery_settings(request).concat();
+            format!(
+                "on {}: copy the backup, set `restore_command`{settings}, then `touch recovery.signal`",
+                request.node
+            )
+        }
+        RestoreCommand::Count(node) => format!("on {node}: `SELECT` the keys that your clients saw committed"),
+    }
+}
+
+fn recovery_settings(request: &RestoreRequest) -> Vec<String> {
+    let target = match &request.target {
+        Target::Latest => None,
+        Target::Ago(_) | Target::LabTime(_) => Some("`recovery_target_time`".to_owned()),
+        Target::BeforeDrop => Some("`recovery_target_xid` (from `pg_waldump`)".to_owned()),
+        target @ (Target::Timestamp(_) | Target::Lsn(_) | Target::Point(_) | Target::BeforeXid(_)) => {
+            target.setting().map(|(name, value)| format!("`{name} = '{value}'`"))
+        }
+    };
+    let is_before = matches!(request.target, Target::BeforeDrop | Target::BeforeXid(_));
+    let others = [
+        is_before.then(|| "`recovery_target_inclusive = off`".to_owned()),
+        (request.timeline != TargetTimeline::Latest)
+            .then(|| format!("`recovery_target_timeline = {}`", request.timeline)),
+        (!request.archives).then(|| "`archive_mode = off`".to_owned()),
+    ];
+    target.into_iter().chain(others.into_iter().flatten()).map(|setting| format!(", {setting}")).collect()
 }
 
 /// Packets are dropped where they arrive, and slowed where they leave.

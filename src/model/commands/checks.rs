@@ -18,6 +18,19 @@ pub fn require_nodes(model: Model, names: &[NodeName]) -> ValidationResult {
     names.iter().try_for_each(|name| require_node(model, name).map(drop))
 }
 
+pub fn require_unused_name(model: Model, name: &NodeName) -> ValidationResult {
+    let being_created = model.active_commands().any(|c| c.facts().creates.as_ref() == Some(name));
+    if model.node(name).is_some() || being_created { Err(format!("node {name} already exists")) } else { Ok(()) }
+}
+
+/// Fails for a restored copy.
+pub fn require_member(model: Model, name: &NodeName) -> ValidationResult {
+    if model.is_restored_copy(name) {
+        return Err(format!("{name} is a restored copy, not a member of the cluster; `remove {name}` removes it"));
+    }
+    Ok(())
+}
+
 pub fn require_primary(primary: Option<&Node>) -> ValidationResult {
     let node = primary.ok_or("there is no primary; promote a standby first")?;
     match node.state {

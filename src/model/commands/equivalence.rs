@@ -3,7 +3,7 @@
 use crate::model::commands::checks::is_streaming;
 use crate::model::commands::{
     ArchiveCommand, Command, HandoverCommand, LabCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction,
-    RuleCommand, SubscriptionCommand, WatchCommand, WorkloadCommand,
+    RestoreCommand, RuleCommand, SubscriptionCommand, WatchCommand, WorkloadCommand,
 };
 use crate::model::replication::sync_rule::SyncRule;
 use crate::model::{Lab, Model, Node, NodeName, Stamp};
@@ -41,6 +41,7 @@ impl Command {
                 Self::Member(MemberCommand::Rejoin { node, method }),
                 Self::Member(MemberCommand::Rejoin { node: other, method: other_method }),
             ) => node == other && (method.is_none() || method == other_method),
+            (Self::Restore(a), Self::Restore(b)) => a.is_equivalent(b),
             (Self::Watch(WatchCommand::Query(a)), Self::Watch(WatchCommand::Query(b))) => {
                 normalize_sql(a) == normalize_sql(b)
             }
@@ -105,7 +106,9 @@ impl Command {
             Self::Node(NodeCommand::PauseReplay(_)) => is(&|n| is_paused(n) == Some(true)),
             Self::Node(NodeCommand::ResumeReplay(_)) => is(&|n| is_paused(n) == Some(false)),
             Self::Archive(ArchiveCommand::Fetch(_, on)) => is(&|n| n.has_restore_command() == *on),
-            Self::Handover(HandoverCommand::Promote(_)) => is(&Node::is_primary_now),
+            Self::Handover(HandoverCommand::Promote(_)) => {
+                is(&|n| n.is_primary_now() || model.restore_of(n).is_some_and(|restore| restore.promoted_to.is_some()))
+            }
             Self::Handover(HandoverCommand::Fence(_)) => is(&Node::is_down),
             Self::Member(MemberCommand::Follow { upstream, .. }) => {
                 is(&|n| n.follows(upstream) && is_streaming(model, n))
@@ -149,6 +152,7 @@ impl Command {
             }
             Self::Archive(ArchiveCommand::Fetch(node, on)) => Some(ArchiveCommand::Fetch(node.clone(), !on).into()),
             Self::Lab(LabCommand::Heartbeat(on)) => Some(LabCommand::Heartbeat(!on).into()),
+            Self::Restore(RestoreCommand::Restore(request)) => Some(MemberCommand::Remove(request.node.clone()).into()),
             Self::Member(MemberCommand::Add { name, .. }) => Some(MemberCommand::Remove(name.clone()).into()),
             _ => None,
         }

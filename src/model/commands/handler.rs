@@ -47,6 +47,11 @@ pub trait CommandHandler {
         Vec::new()
     }
 
+    /// The operation failed: a better reason than `drive` knows, if the model has one.
+    fn explain_failure(&self, _model: Model) -> Option<String> {
+        None
+    }
+
     /// The operation failed: rolls back the model changes.
     fn on_failure(&self, _model: &mut ModelMut) {}
 
@@ -69,6 +74,7 @@ pub fn handler_of(command: &Command) -> &dyn CommandHandler {
         Command::Node(command) => command,
         Command::Handover(command) => command,
         Command::Member(command) => command,
+        Command::Restore(command) => command,
         Command::Link(command) => command,
         Command::Archive(command) => command,
         Command::Watch(command) => command,

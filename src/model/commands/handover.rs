@@ -4,13 +4,13 @@ use crate::model::basics::text::format_bytes;
 use crate::model::basics::units;
 use crate::model::commands::action::Action;
 use crate::model::commands::checks::{
-    is_streaming, require_node, require_none_in_progress, require_promotable, require_running, require_stable_topology,
-    require_up,
+    is_streaming, require_member, require_node, require_none_in_progress, require_promotable, require_running,
+    require_stable_topology, require_up,
 };
 use crate::model::commands::facts::{CommandFacts, NodeScope, PrimaryEffect, ProcessEffect};
 use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
 use crate::model::commands::syntax::spellings;
-use crate::model::commands::{Command, CommandOrigin, PowerAction};
+use crate::model::commands::{Command, CommandOrigin, PowerAction, restore};
 use crate::model::failover::detector::{AutoFailover, FailoverCause};
 use crate::model::failover::handover::HandoverKind;
 use crate::model::failover::{poll_standbys, promotion};
@@ -121,6 +121,9 @@ impl CommandHandler for C {
 
     fn confirmation_warning(&self, model: Model) -> String {
         match self {
+            Self::Promote(n) if model.is_restored_copy(n) => {
+                format!("{n} ends recovery here, and can replay no later WAL. The cluster is not affected.")
+            }
             Self::Promote(n) => match model.promotion_warning(n, format_bytes) {
                 Some(ahead) => format!("{ahead} {n} can still be promoted."),
                 None => format!("No standby is known to be ahead of {n}."),
@@ -134,6 +137,9 @@ impl CommandHandler for C {
 
     fn start(&self, model: &mut ModelMut, origin: CommandOrigin) -> Result<Started, String> {
         Ok(match self {
+            Self::Promote(node) if model.is_restored_copy(node) => {
+                Started::Work(restore::promote_copy(model.view(), node))
+            }
             Self::Promote(node) => Started::Work(Action::Promote(node.clone())),
             Self::Switchover(node) => {
                 let old = model.primary.clone().ok_or("there is no primary")?;
@@ -171,6 +177,7 @@ impl CommandHandler for C {
 
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
         match (self, ended.outcome) {
+            (Self::Promote(node), _) if model.is_restored_copy(node) => restore::on_copy_promoted(model, node, ended),
             // Before `become_primary`: that forgets the node's upstream, and so the history that the new timeline came from.
             (Self::Promote(node), happened) => {
                 if let OpOutput::Promoted { timeline, fork, names } = happened {
@@ -192,6 +199,7 @@ impl CommandHandler for C {
 
     fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
         match (self, ended.outcome) {
+            (Self::Promote(n), OpOutput::Restore(_)) => restore::describe_copy_promotion(model, n, ended),
             (Self::Promote(n), OpOutput::Promoted { timeline, fork, names }) => {
                 model.describe_promotion(n, *timeline, *fork, names)
             }
@@ -224,6 +232,7 @@ fn validate_promote(model: Model, name: &NodeName) -> ValidationResult {
 }
 
 fn validate_switchover(model: Model, name: &NodeName) -> ValidationResult {
+    require_member(model, name)?;
     require_stable_topology(model)?;
     require_promotable(model, name)?;
     let primary = model.primary_node().ok_or("there is no primary to switch over from; `promote` a standby")?;
@@ -312,6 +321,7 @@ fn suggest_start_or_thaw(node: &Node) -> Option<String> {
 }
 
 fn validate_fence(model: Model, name: &NodeName) -> ValidationResult {
+    require_member(model, name)?;
     require_up(model, name)?;
     if require_node(model, name)?.role() != Some(Role::Primary) {
         return Err(format!("{name} is not a primary: there is nothing to fence; `kill {name}` kills it"));

@@ -17,6 +17,7 @@ fn repair_of(model: Model, fault: &Fault) -> Option<Result<Command, String>> {
         Fault::ArchiveFails(n) => Ok(ArchiveCommand::HealNode(n.clone()).into()),
         Fault::SegmentLost(segment) => Ok(ArchiveCommand::HealSegment(*segment).into()),
         Fault::Frozen(n) => Ok(PowerAction::Thaw.command_for(n.clone())),
+        Fault::Down(n) if model.is_restored_copy(n) => Ok(PowerAction::Start.command_for(n.clone())),
         Fault::Rival(n) => {
             Err(format!("{n} remains a second primary: `fence {n}` ends it, `rejoin {n}` then makes it a standby"))
         }

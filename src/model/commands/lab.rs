@@ -126,7 +126,7 @@ impl CommandHandler for C {
     fn start(&self, model: &mut ModelMut, origin: CommandOrigin) -> Result<Started, String> {
         Ok(Started::Work(match self.clone() {
             Self::Heartbeat(on) => return Ok(set_heartbeat(model, on)),
-            Self::Verify => Action::Verify(model.node_names().cloned().collect()),
+            Self::Verify => Action::Verify(model.members().map(|node| node.name.clone()).collect()),
             Self::Reset => Action::Reset(model.shared.topology.clone()),
             Self::Sql(sql) => {
                 let opens = sql.session.as_ref().is_some_and(|name| !model.shared.has_session(name));
@@ -179,6 +179,10 @@ impl CommandHandler for C {
                 Some((state, message)) => {
                     let is_limited = state == "42501" && model.shared.has_lesson_rights(CommandOrigin::User);
                     let hint = if is_limited { "; in this lesson file, superuser SQL needs --allow-shell" } else { "" };
+                    let restore = model.node(node).and_then(|node| model.restore_of(node));
+                    let is_locked =
+                        ["55P03", "57014"].contains(&state.as_str()) && restore.is_some_and(|r| !r.locked.is_empty());
+                    let hint = if is_locked { "; recovery keeps its locks until `promote`" } else { hint };
                     // Class 57 is "operator intervention": a timeout, a cancel request or a shutdown.
                     let verb = if state.starts_with("57") { "aborted the statement" } else { "refused" };
                     (Tone::Bad, format!("{node} {verb}: {message} (SQLSTATE {state}){hint}"))

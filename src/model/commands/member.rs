@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::model::basics::text::{count_with_noun, singular_or_plural};
 use crate::model::commands::action::Action;
 use crate::model::commands::checks::{
-    is_streaming, require_no_handover, require_node, require_not_rejoining, require_primary, require_running,
+    is_streaming, require_member, require_no_handover, require_node, require_not_rejoining, require_primary,
+    require_running, require_unused_name,
 };
 use crate::model::commands::facts::{CommandFacts, NodeScope, PrimaryEffect, ProcessEffect};
 use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
@@ -106,6 +107,9 @@ impl C {
 
 impl CommandHandler for C {
     fn validate(&self, model: Model) -> ValidationResult {
+        if !matches!(self, Self::Remove(_)) {
+            self.facts().names.iter().try_for_each(|name| require_member(model, name))?;
+        }
         match self {
             Self::Follow { standby, upstream } => validate_follow(model, standby, upstream),
             Self::FollowAll(upstream) => validate_follow_all(model, upstream),
@@ -265,11 +269,6 @@ fn is_downstream_of(model: Model, node: &NodeName, other: &NodeName) -> bool {
     false
 }
 
-fn require_unused_name(model: Model, name: &NodeName) -> ValidationResult {
-    let being_created = model.active_commands().any(|c| c.facts().creates.as_ref() == Some(name));
-    if model.node(name).is_some() || being_created { Err(format!("node {name} already exists")) } else { Ok(()) }
-}
-
 fn validate_add(model: Model, name: &NodeName, from: Option<&NodeName>) -> ValidationResult {
     require_unused_name(model, name)?;
     match from {
@@ -379,7 +378,7 @@ fn validate_rejoin(model: Model, name: &NodeName, method: Option<RejoinMethod>) 
 /// The standbys that `follow all` repoints: all running ones, except those that follow `upstream` already and those that it follows itself.
 fn standbys_to_repoint(model: Model, upstream: &NodeName) -> Vec<NodeName> {
     let can = |n: &&Node| !n.follows(upstream) && validate_follow(model, &n.name, upstream).is_ok();
-    model.nodes.iter().filter(can).map(|n| n.name.clone()).collect()
+    model.members().filter(can).map(|n| n.name.clone()).collect()
 }
 
 /// The screen shows a node while it is being created.

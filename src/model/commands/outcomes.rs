@@ -26,6 +26,10 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
                 Err(why) => OpOutcome { result: Err(why), steps },
             }
         }
+        OpOutcome { result: Err(why), steps } => {
+            let explained = op.command.as_ref().and_then(|c| handler::handler_of(c).explain_failure(model.view()));
+            OpOutcome { result: Err(explained.unwrap_or(why)), steps }
+        }
         outcome => outcome,
     };
     model.shared.record_result(id, outcome.result.as_ref().err().cloned());

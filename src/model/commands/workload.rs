@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::basics::terms::CommitLevel;
 use crate::model::basics::text::{count_with_noun, format_bytes};
-use crate::model::commands::checks::require_nodes;
+use crate::model::commands::checks::{require_member, require_nodes};
 use crate::model::commands::facts::CommandFacts;
 use crate::model::commands::handler::{CommandHandler, Started, ValidationResult};
 use crate::model::commands::syntax::spellings;
@@ -83,6 +83,9 @@ impl CommandHandler for C {
     fn validate(&self, model: Model) -> ValidationResult {
         if let Self::Readers(Some(ReaderPlan { region: Some(region), .. })) = self {
             region::require_region(model, region)?;
+        }
+        if let Self::Target(Some(node)) = self {
+            require_member(model, node)?;
         }
         if let Self::Write(_) = self { require_disk_space(model) } else { require_nodes(model, &self.facts().names) }
     }

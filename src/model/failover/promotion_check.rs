@@ -10,11 +10,10 @@ impl Group {
     /// of received and replayed counts). WAL grows all the time, so only a sample from before this standby's own
     /// sample began proves that: if the other server's last sample is later, the one before it counts.
     pub fn nodes_ahead_with_lead_bytes(&self, name: &NodeName) -> Vec<(NodeName, u64)> {
-        let Some(own) = self.node(name) else { return Vec::new() };
+        let Some(own) = self.node(name).filter(|node| !node.is_restored) else { return Vec::new() };
         let Some((at, seen)) = sampled_timeline_and_lsn(own).zip(own.sample_started_at()) else { return Vec::new() };
         let others = self
-            .nodes
-            .iter()
+            .members()
             .filter(|n| n.name != *name && is_standby_or_live_primary(n) && self.are_lsns_comparable(n, own));
         let ahead = others.filter_map(|n| Some((n, timeline_and_lsn_at(n, seen)?))).filter(|(_, there)| *there > at);
         let ahead = ahead.map(|(n, there)| (n.name.clone(), there.1.bytes_ahead_of(at.1)));
@@ -24,6 +23,9 @@ impl Group {
 
     /// The same in sentences, with what it means for a promotion.
     pub fn promotion_warning(&self, chosen: &NodeName, format_lead: impl Fn(u64) -> String) -> Option<String> {
+        if self.is_restored_copy(chosen) {
+            return None;
+        }
         let primary = |n: &NodeName| self.node(n).is_some_and(Node::is_primary);
         let (primaries, standbys): (Vec<_>, Vec<_>) =
             self.nodes_ahead_with_lead_bytes(chosen).into_iter().partition(|(n, _)| primary(n));

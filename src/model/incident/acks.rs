@@ -104,6 +104,15 @@ impl AckLog {
         self.batches.last().map(|batch| batch.to)
     }
 
+    /// For each client, all ids up to the last one that was surely acknowledged by `at`.
+    pub fn writes_until(&self, at: Stamp) -> WriteIds {
+        let mut ids = WriteIds::new();
+        for range in self.batches.iter().take_while(|batch| batch.to <= at).flat_map(|batch| &batch.writes) {
+            ids.entry(range.client).or_default().insert(0, range.last);
+        }
+        ids
+    }
+
     pub fn batch_count(&self) -> usize {
         self.batches.len()
     }

@@ -298,6 +298,7 @@ impl Bar {
             (LaneState::Disconnected, _) => with_peer("disconnected", "from"),
             (LaneState::Diverged, _) => with_peer("diverged", "from"),
             (LaneState::ReplayPaused, _) => or("replay paused".to_owned(), &["paused"]),
+            (LaneState::Restored, _) => or("restored copy".to_owned(), &["restored"]),
             (LaneState::Starting, _) => vec!["starting".to_owned()],
             (LaneState::Rejoining, _) => or("rejoining".to_owned(), &["rejoin"]),
             (LaneState::NoAnswer, _) => vec!["no answer".to_owned()],

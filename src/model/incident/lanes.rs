@@ -42,6 +42,8 @@ pub enum LaneState {
     /// A standby whose history has left its upstream's.
     Diverged,
     ReplayPaused,
+    /// A restored copy, at its target or promoted.
+    Restored,
     Starting,
     /// `rejoin` is working on it, and may start and stop it several times.
     Rejoining,
@@ -60,7 +62,10 @@ pub enum LaneState {
 
 impl LaneState {
     pub fn is_healthy(self) -> bool {
-        matches!(self, Self::Absent | Self::Primary | Self::Standby | Self::Acknowledged | Self::Paused)
+        matches!(
+            self,
+            Self::Absent | Self::Primary | Self::Standby | Self::Restored | Self::Acknowledged | Self::Paused
+        )
     }
 
     /// Whether the clients want to write and can't.
@@ -176,6 +181,8 @@ fn node_state(model: Model, node: &Node, before: LaneState) -> LaneState {
             let stays_primary = before == LaneState::Primary && model.primary.as_ref() == Some(&node.name);
             if node.reported.unreachable {
                 LaneState::NoAnswer
+            } else if node.is_restored {
+                LaneState::Restored
             } else if node.is_primary() || stays_primary {
                 LaneState::Primary
             } else {

@@ -110,6 +110,8 @@ impl Group {
         self.nodes.iter().filter_map(|n| match n.state {
             NodeState::Frozen => Some(Fault::Frozen(n.name.clone())),
             NodeState::Exited(_) => Some(Fault::Down(n.name.clone())),
+            // To pause at its target is what it is for.
+            NodeState::Created | NodeState::Running | NodeState::Unknown if n.is_restored => None,
             NodeState::Created | NodeState::Running | NodeState::Unknown if self.is_rival_primary(n) => {
                 Some(Fault::Rival(n.name.clone()))
             }

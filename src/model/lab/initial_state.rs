@@ -11,6 +11,7 @@ use crate::model::network::regions::Regions;
 use crate::model::nodes::sample::NodeState;
 use crate::model::nodes::topology::NodePlan;
 use crate::model::primaries::shared_rows::ConflictPolicy;
+use crate::model::restore::RecoveryLog;
 use crate::model::work::client_log::ClientLog;
 use crate::model::work::durability_guarantee::RuleCoverage;
 use crate::model::work::ledger::Ledger;
@@ -62,6 +63,7 @@ impl ModelMut<'_> {
         self.late_standbys.clear();
         self.timelines.clear();
         self.rejoins.clear();
+        self.recovery = RecoveryLog::default();
         (self.shared.copies, self.shared.exam, self.shared.shop) = (None, None, None);
         self.shared.comparisons.clear();
         self.shared.traces.clear();

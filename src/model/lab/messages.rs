@@ -20,6 +20,7 @@ use crate::model::primaries::row_changes::{ContentionResult, WriteMix};
 use crate::model::primaries::schema_change::SchemaChange;
 use crate::model::primaries::shared_rows::{ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult};
 use crate::model::primaries::subscriptions::ResolvedSubscription;
+use crate::model::restore::RestoreOutput;
 use crate::model::work::comparison::ComparisonTable;
 use crate::model::work::exam::{Grade, Trial};
 use crate::model::work::ledger::{Ack, IdRange, WriteIds};
@@ -171,6 +172,8 @@ pub enum OpOutput {
     },
     /// A node is a standby again.
     Rejoined(Rejoined),
+    /// A backup was taken or restored, or a restored copy was read.
+    Restore(Box<RestoreOutput>),
     /// This many sessions were cancelled or terminated.
     Sessions(u64),
     /// The rows of the nodes were read.

@@ -13,7 +13,7 @@ use crate::model::nodes::standby_settings::Shortfall;
 use crate::model::nodes::{clean_stop, disk, lifecycle, recovery, roles, subscribers};
 use crate::model::replication::status::LinkStatus;
 use crate::model::work::write_results;
-use crate::model::{LabStage, LogEntry, ModelMut, Node, NodeName, Stamp};
+use crate::model::{LabStage, LogEntry, ModelMut, Node, NodeName, Stamp, restore};
 
 const LOG_LINES: usize = 500;
 
@@ -408,6 +408,7 @@ pub fn run_periodic_checks(model: &mut ModelMut) -> Vec<Effect> {
         report_link_state_changes(model, None);
         lifecycle::report_exits(model);
         clean_stop::explain_slow_stops(model);
+        restore::follow_store(model);
         let mut effects = roles::follow_primary(model);
         effects.extend(archive_reports::check_store(model));
         effects.extend(poll_standbys::fail_over_if_primary_dead(model));

@@ -65,6 +65,9 @@ pub struct Node {
     /// Whether its log has reported, since its last start, that it paused at its recovery target.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reached_target: bool,
+    /// Whether it is a restored copy, and so neither a standby nor a primary of the cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_restored: bool,
     /// What it receives from other groups, by the last successful sample, and when that was.
     pub subscribed: Option<(Stamp, SubscriberSample)>,
     /// Its use of an archive.
@@ -125,6 +128,7 @@ impl Node {
             shortfall: None,
             paused_by_user: false,
             reached_target: false,
+            is_restored: false,
             subscribed: None,
             archive: ArchiveActivity::default(),
             reported: ReportedState::default(),
@@ -144,7 +148,7 @@ impl Node {
 
     /// Whether it has reported itself a primary since `state` last changed. An older sample says nothing of a server that was just started.
     pub fn is_primary_now(&self) -> bool {
-        self.role() == Some(Role::Primary) && self.seen.is_some_and(|seen| seen >= self.state_since)
+        self.is_primary() && self.seen.is_some_and(|seen| seen >= self.state_since)
     }
 
     /// Whether it runs and the last sample succeeded, so that what is known of it is fresh.
@@ -166,14 +170,14 @@ impl Node {
         matches!(self.state, NodeState::Exited(_))
     }
 
-    /// Whether its last sample shows a primary; see also [`Node::is_primary_now`].
+    /// Whether its last sample shows a primary, and it is no restored copy; see also [`Node::is_primary_now`].
     pub fn is_primary(&self) -> bool {
-        self.role() == Some(Role::Primary)
+        self.role() == Some(Role::Primary) && !self.is_restored
     }
 
-    /// Whether its last sample shows a standby.
+    /// Whether its last sample shows a standby, and it is no restored copy.
     pub fn is_standby(&self) -> bool {
-        self.role() == Some(Role::Standby)
+        self.role() == Some(Role::Standby) && !self.is_restored
     }
 
     /// Whether it answers as a primary now.

@@ -113,7 +113,10 @@ pub(in crate::model) fn follow_log(model: &mut ModelMut, name: &NodeName, lines:
         let Some(node) = model.node_mut(name) else { return };
         if line.text.starts_with("starting PostgreSQL") {
             node.reached_target = false;
-        } else if line.text == "pausing at the end of recovery" && !std::mem::replace(&mut node.reached_target, true) {
+        } else if line.text == "pausing at the end of recovery"
+            && !std::mem::replace(&mut node.reached_target, true)
+            && !node.is_restored
+        {
             let text = format!(
                 "{name} has paused at its recovery target. It keeps receiving WAL; `promote {name}` or resuming replay ends recovery \
                  there, and discards that WAL"

@@ -14,6 +14,7 @@ use crate::model::lab::messages::Effect;
 use crate::model::lab::wording;
 use crate::model::nodes::sample::{Role, Sample};
 use crate::model::nodes::setup::{Setup, Source};
+use crate::model::restore::copies;
 use crate::model::{LabStage, Model, ModelMut, Node, NodeName, Stamp};
 
 /// For this long after a command's result, a sample that contradicts it may be older than the command, or than its reload.
@@ -64,6 +65,9 @@ fn store_upstream(model: &mut ModelMut, name: &NodeName, upstream: Option<&NodeN
 
 /// Derives the cluster's shape from a node's new sample. `before`: the sample that it replaced.
 pub fn follow_sample(model: &mut ModelMut, name: &NodeName, before: Option<&Sample>) -> Vec<Effect> {
+    if let Some(effects) = copies::follow_sample(model, name, before) {
+        return effects;
+    }
     let Some(now) = model.node(name).and_then(|n| n.sample.as_ref()) else { return Vec::new() };
     let (role, timeline, setup) = (now.role, now.timeline, now.setup.clone());
     let is_ours = Some(now.system_identifier) == model.system_identifier;

@@ -30,6 +30,9 @@ pub struct Setup {
     /// Whether `restore_command` is set.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_restore_command: bool,
+    /// Whether it runs archive recovery from a base backup, or may have been promoted after one. That says something only of new data.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_restored: bool,
 }
 
 /// The server that a connection string leads to.

@@ -69,6 +69,8 @@ fn node_name_with_state(group: Model, node: &Node) -> String {
         format!("{name} (frozen)")
     } else if node.is_down() {
         format!("{name} (down)")
+    } else if node.is_restored {
+        format!("{name} (restored copy)")
     } else if node.is_primary() || (node.role().is_none() && group.primary.as_ref() == Some(name)) {
         format!("{name} (primary)")
     } else {
@@ -90,7 +92,7 @@ fn current_node_plans(group: Model) -> Vec<NodePlan> {
         own.zip(group.system_identifier).is_none_or(|(own, wanted)| own == wanted)
     };
     let is_empty = |node: &Node| node.sample.is_none() && node.upstream.is_none() && primary != Some(&node.name);
-    group.nodes.iter().filter(is_copy).filter(|node| !is_empty(node)).map(plan).collect()
+    group.members().filter(is_copy).filter(|node| !is_empty(node)).map(plan).collect()
 }
 
 fn sort_upstreams_first(mut rest: Vec<NodePlan>) -> Vec<NodePlan> {

@@ -95,5 +95,5 @@ fn commits_wait_for_sync_rule(model: Model) -> bool {
 fn all_have_flushed(model: Model, at: Lsn) -> bool {
     let Some(primary) = model.primary_node() else { return false };
     let has = |n: &Node| model.sender_of(primary, n).row().is_some_and(|row| row.flush >= Some(at));
-    model.nodes.iter().filter(|n| n.name != primary.name).all(has)
+    model.members().filter(|n| n.name != primary.name).all(has)
 }

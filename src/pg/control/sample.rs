@@ -119,6 +119,7 @@ async fn complete_sample(
         apply_delay_ms: settings.apply_delay_ms,
         recovery_target: settings.recovery_target,
         has_restore_command: settings.has_restore_command,
+        is_restored: identity.restored_timeline.is_some_and(|start| !is_primary || sample.timeline > start),
     });
     sample.archiver = archive::sample_archiver(session, settings.archive_mode).await?;
     Ok(sample)
@@ -155,6 +156,7 @@ pub(super) async fn query_server_identity(session: &ControlSession) -> Result<Se
     let row = async { session.client.query_one(&statements.identity, &[&&AT_LEAST[..]]).await };
     let (row, marker) = tokio::try_join!(row, marker)?;
     let received = column_value::<Option<String>>(&row, 3)?.and_then(|file| timeline_of(&file)).unwrap_or(0);
+    let (label, restores) = (column_value::<Option<&str>>(&row, 5)?, column_value::<bool>(&row, 6)?);
     Ok(ServerIdentity {
         system_identifier: column_value::<i64>(&row, 0)?.cast_unsigned(),
         start_epoch_us: column_value(&row, 1)?,
@@ -164,7 +166,8 @@ pub(super) async fn query_server_identity(session: &ControlSession) -> Result<Se
             .ok()
             .map(|limits: [i64; 5]| limits.map(i64::cast_unsigned)),
         marker: marker.map(|row| sanitized_column(&row, 0)).transpose()?,
-        copy: column_value::<Option<&str>>(&row, 5)?.map(setup::parse_backup_label),
+        copy: label.map(setup::parse_backup_label),
+        restored_timeline: label.filter(|_| restores).and_then(setup::parse_backup_timeline),
     })
 }
 

@@ -188,4 +188,6 @@ pub(super) struct ServerIdentity {
     pub(super) limits: Option<[u64; 5]>,
     pub(super) marker: Option<String>,
     pub(super) copy: Option<DataCopy>,
+    /// The timeline of its base backup, if it has a `restore_command` and no `standby.signal`.
+    pub(super) restored_timeline: Option<u32>,
 }

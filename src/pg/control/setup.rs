@@ -55,6 +55,11 @@ pub(super) fn parse_backup_label(text: &str) -> DataCopy {
     DataCopy { rewound: field("BACKUP METHOD:") == "pg_rewind", started }
 }
 
+/// The timeline in the label of a base backup; `pg_rewind` writes none.
+pub(super) fn parse_backup_timeline(label: &str) -> Option<u32> {
+    label.lines().find_map(|line| line.strip_prefix("START TIMELINE:"))?.trim().parse().ok()
+}
+
 pub(super) fn parse_subscription(text: &str) -> Result<SampledSubscription, ControlError> {
     // The row has a connection string, and perhaps a password: an error must not quote it.
     let malformed = |_| ControlError::Malformed("malformed subscription in a sample".to_owned());

@@ -15,6 +15,8 @@ use crate::model::lab::routing;
 use crate::model::lessons::condition::Condition;
 use crate::model::nodes::sample::{NodeState, Role, Sample};
 use crate::model::nodes::topology::Topology;
+use crate::model::restore::plan::RestoreAction;
+use crate::model::restore::target::Target;
 use crate::model::work::ledger::WriteIds;
 use crate::model::{Fault, Group, Lab, Node, NodeName, OpId, Stamp, update};
 
@@ -147,6 +149,9 @@ impl DryRun {
             ("state" | "link" | "reachable" | "idle", Some(n), _) => {
                 self.mark_states_unknown(|node| node.name == *n && !node.is_running());
             }
+            ("restore", Some(n), Some("recovering" | "paused" | "promoted")) => {
+                self.modify_node(n, |node| node.is_restored = true)
+            }
             ("role", Some(n), Some("primary")) => self.assume_role(n, Role::Primary),
             ("role", Some(n), Some(_)) => self.assume_role(n, Role::Standby),
             ("replay_paused", Some(n), Some(word)) => self.assume_replay_paused(n, word == "yes"),
@@ -251,6 +256,15 @@ impl DryRun {
                 self.knows_primary &= self.lab.groups.iter().all(|group| group.primary.as_ref() != Some(&node));
                 self.modify_node(&node, |node| node.sample = None);
             }
+            Action::Restore(RestoreAction::Restore(plan)) => {
+                let role = if plan.request.target == Target::Latest { Role::Primary } else { Role::Standby };
+                self.modify_node(&plan.request.node, |node| set_role(node, role));
+                self.assume_replay_paused(&plan.request.node, role == Role::Standby);
+            }
+            Action::Restore(RestoreAction::Promote { node, .. }) => {
+                self.modify_node(&node, |node| set_role(node, Role::Primary));
+                self.assume_replay_paused(&node, false);
+            }
             // A script reaches the other nodes, too.
             Action::Shell { .. } => self.forget_servers(),
             Action::Archive(ArchiveAction::SetBroken(_, true) | ArchiveAction::Lose(_)) => self.may_be_broken = true,
@@ -349,7 +363,9 @@ impl DryRun {
     fn mark_node_unknown(&mut self, name: &NodeName) {
         self.unknown_replay.insert(name.clone());
         self.ever_frozen.insert(name.clone());
-        self.modify_node(name, |node| *node = Node { state: NodeState::Unknown, ..Node::new(name.clone(), None) });
+        self.modify_node(name, |node| {
+            *node = Node { state: NodeState::Unknown, is_restored: node.is_restored, ..Node::new(name.clone(), None) };
+        });
     }
 
     fn mark_states_unknown(&mut self, is_unknown: impl Fn(&Node) -> bool) {

@@ -50,7 +50,7 @@ fn possible_primaries<'a>(run: &'a DryRun, facts: &CommandFacts) -> Vec<&'a Node
         let is_open = !run.knows_primary || group.primary.as_ref() == Some(&node.name);
         (is_open && node.role() != Some(Role::Standby)) || (may_have_promoted && !facts.names.contains(&node.name))
     };
-    let mut names: Vec<&NodeName> = group.nodes.iter().filter(is_possible).map(|node| &node.name).collect();
+    let mut names: Vec<&NodeName> = group.members().filter(is_possible).map(|node| &node.name).collect();
     names.sort_by_key(|name| Some(*name) != group.primary.as_ref());
     if names.is_empty() { Vec::from_iter(&group.primary) } else { names }
 }

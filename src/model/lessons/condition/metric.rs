@@ -31,7 +31,8 @@ impl Metric {
 
     /// Whether it counts writes that are lost or missing, and there are some. Such a number matters more than any other.
     pub fn reports_loss(&self, model: Model) -> bool {
-        const LOSSES: [&str; 6] = ["lost", "acked_lost", "lost_if_it_loses", "missing", "discarded", "own_missing"];
+        const LOSSES: [&str; 7] =
+            ["restore_missing", "lost", "acked_lost", "lost_if_it_loses", "missing", "discarded", "own_missing"];
         LOSSES.contains(&self.quantity.name)
             && self.belongs_to_group(model)
             && matches!(self.current_value(model), QuantityValue::Number(count) if count > 0.0)

@@ -228,6 +228,12 @@ quantities! {
     "missing" Node Count "acknowledged writes that @ lacks: #" "acknowledged writes that the node lacked at the last verify" => |m, n| count_or_unknown(last_verify_tally(m, n).map(|t| t.missing));
     "only_on" Node Count "rows that only @ has: #" "rows of the writer that no other primary had, at the last verify with two primaries" => |m, n| count_or_unknown(split_brain_side(m, n).map(|s| ledger::count(&s.only)));
     "lost_if_it_loses" Node Count "acknowledged rows that only @ has: #" "the acknowledged ones among them: lost when another primary is kept" => |m, n| count_or_unknown(split_brain_side(m, n).map(|s| s.acked_only));
+    "backups" Lab Count "base backups: #" "base backups in the store, also those taken by hand" => |m| count_or_unknown(m.recovery.available_backups().count() as u64);
+    "restore" Node Text "restore of @: #" "none (it is no restored copy), recovering, paused (at its target) or promoted" => |m, n| text_or_unknown(restore_stage(m, n));
+    "restored" Node Count "acknowledged writes on @: #" "acknowledged writes that the restored copy has" => |m, n| count_or_unknown(m.restored_writes(n).map(|w| w.present));
+    "left_out" Node Count "writes that @ leaves out on purpose: #" "acknowledged writes after its recovery target" => |m, n| count_or_unknown(m.restored_writes(n).map(|w| w.left_out));
+    "restore_missing" Node Count "writes that are missing on @: #" "acknowledged writes that the restored copy lacks, although they precede its target or it has none" => |m, n| count_or_unknown(m.restored_writes(n).map(|w| w.missing));
+    "locked_tables" Node Count "tables on @ that can be read only after its promotion: #" "tables that recovery keeps locked on the restored copy" => |m, n| count_or_unknown(m.restore_of(n).filter(|r| r.end.is_some()).map(|r| r.locked.len() as u64));
     "rto" Lab Time "time without writes: #" "from the fault to the first acknowledged write on the new primary, at the last handover" => |m| last_handover_phase_time(m, |s| s.rto_ms);
     "detection" Lab Time "time until the fault was noticed: #" "from the fault until it was noticed, at the last handover (switchover: until the old primary was down)" => |m| last_handover_phase_time(m, |s| s.detection_ms);
     "election" Lab Time "time of the election: #" "from the detection until the new primary was chosen, fencing included" => |m| last_handover_phase_time(m, |s| s.election_ms);
@@ -347,6 +353,16 @@ fn last_handover_phase_time(model: Model, select_phase: fn(&PhaseTimes) -> Optio
 /// What only this primary has, if the last `verify` read two.
 fn split_brain_side<'a>(model: Model<'a>, node: &Node) -> Option<&'a SplitBrainSide> {
     model.group.verification.as_ref()?.sides.get(&node.name)
+}
+
+/// None for a node that has never answered: it may become a restored copy.
+fn restore_stage(model: Model, node: &Node) -> Option<&'static str> {
+    Some(match model.restore_of(node) {
+        None => node.sample.as_ref().map(|_| "none")?,
+        Some(restore) if restore.promoted_to.is_some() => "promoted",
+        Some(restore) if restore.finished.is_some() => "paused",
+        Some(_) => "recovering",
+    })
 }
 
 fn handover_status_name(model: Model) -> &'static str {

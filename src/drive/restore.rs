@@ -1,0 +1,172 @@
+//! Takes base backups, and restores them into new nodes. The programs run in a node's shell, which sees the lab's store.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::drive::handover::promotion;
+use crate::drive::{ActionResult, Context, Failure, Operation, Result, link, member, node, shell};
+use crate::model::basics::text::format_bytes;
+use crate::model::lab::messages::OpOutput;
+use crate::model::nodes::sample::{NodeObservation, Role};
+use crate::model::restore::plan::{RestoreAction, RestorePlan};
+use crate::model::restore::target::Target;
+use crate::model::restore::{BackupContents, BackupName, CopyReading, RestoreOutput};
+use crate::model::{ExactStep, Lsn, NodeName};
+use crate::pg::control::Control;
+use crate::pg::sql::restore as sql;
+use crate::pg::{conf, restore};
+use crate::runtime::{DataOrigin, Nodes, Runtime};
+
+/// The time for a copy, and for recovery.
+const TIMEOUT: Duration = Duration::from_mins(5);
+/// More frequent queries would slow recovery on a small machine.
+const POLL_INTERVAL: Duration = Duration::from_millis(15);
+
+pub async fn execute(op: &Operation<impl Runtime>, action: &RestoreAction) -> ActionResult {
+    let started = Instant::now();
+    let output = match action {
+        RestoreAction::Backup { name, source, room } => {
+            let contents = take_backup(op, name, source, room.as_ref()).await?;
+            RestoreOutput::BackedUp {
+                contents,
+                clock_us: clock_at(&op.lab.control_connection(source)?, started).await?,
+            }
+        }
+        RestoreAction::CreatePoint { node, name } => {
+            let statement = sql::create_restore_point(name.as_str());
+            op.steps.record_sql(node, &statement);
+            RestoreOutput::PointCreated(op.lab.control_connection(node)?.query_value(&statement).await?)
+        }
+        RestoreAction::Restore(plan) => {
+            let restored = restore_node(op, plan, started).await;
+            if restored.is_err() {
+                member::clean_up_failed_add(&op.lab, &plan.request.node, None).await;
+            }
+            restored?
+        }
+        RestoreAction::Count(node) => {
+            op.steps.record_note(format!("{node}: the rows of replab.writes, compared with the ledger"));
+            RestoreOutput::Counted(read_copy(&op.lab, node, started).await?)
+        }
+        RestoreAction::Promote { node, resets_lock_timeout } => {
+            promotion::promote_manually(op, node).await?;
+            if *resets_lock_timeout {
+                op.steps.record_setting_change(node, restore::LOCK_TIMEOUT, None);
+                op.lab.control_connection(node)?.with_long_timeout().alter_system(restore::LOCK_TIMEOUT, None).await?;
+            }
+            RestoreOutput::Counted(read_copy(&op.lab, node, started).await?)
+        }
+    };
+    Ok(OpOutput::Restore(Box::new(output)))
+}
+
+async fn take_backup(
+    op: &Operation<impl Runtime>,
+    name: &BackupName,
+    source: &NodeName,
+    room: Option<&(u64, String)>,
+) -> Result<BackupContents> {
+    let control = op.lab.control_connection(source)?.with_long_timeout();
+    let bytes: u64 = control.query_value(sql::CLUSTER_BYTES).await?;
+    if let Some((_, why)) = room.filter(|(room, _)| bytes > *room) {
+        return Err(Failure(format!("the backup needs {}, but {why}", format_bytes(bytes))));
+    }
+    record_command(op, source, &restore::backup_command(&format!("$BACKUPS/{name}")));
+    let printed = shell::run_own_script(&op.lab, source, &restore::backup_script(name), &[], TIMEOUT).await?;
+    let contents = restore::parse_backup_output(&printed);
+    let contents = contents.ok_or_else(|| Failure("pg_basebackup did not report its WAL positions".to_owned()))?;
+    Ok(BackupContents { xmin: control.query_value(sql::XMIN).await?, ..contents })
+}
+
+async fn restore_node(op: &Operation<impl Runtime>, plan: &RestorePlan, started: Instant) -> Result<RestoreOutput> {
+    let (lab, name) = (&op.lab, &plan.request.node);
+    lab.show_node_activity(name, "copying").await;
+    lab.runtime.create(name, DataOrigin::Empty, &[conf::passfile(&lab.passwords.replication)]).await?;
+    let (backup, target) = resolve_target(op, plan).await?;
+    let lines = restore::recovery_settings(plan, &target, &lab.runtime.store_path());
+    let settings = format!("{}\n{}", restore::RECOVERY_DEFAULTS, lines.join("\n"));
+    record_command(op, name, &restore::copy_command(&backup));
+    for (path, lines) in [(conf::AUTO_CONF, lines), ("recovery.signal", Vec::new())] {
+        op.steps.push(ExactStep::File { node: name.clone(), path: path.to_owned(), lines });
+    }
+    shell::run_own_script(lab, name, &restore::restore_script(&backup), &[settings], TIMEOUT).await?;
+    lab.show_node_activity(name, "recovering").await;
+    record_command(op, name, "pg_ctl start");
+    let control = member::launch_without_waiting(lab, name, None, lab.control_passwords()).await?;
+    tokio::select! {
+        stopped = timeout(TIMEOUT, wait_until_recovery_stops(&control)) => {
+            stopped.map_err(|_| Failure(format!("recovery has not ended after {} s", TIMEOUT.as_secs())))??;
+        }
+        _ = node::wait_for_exit(lab, name) => return Err(Failure("the server ended during recovery".to_owned())),
+    }
+    let reading = read_copy(lab, name, started).await?;
+    member::spawn_sampler(lab, name);
+    link::point_relays_at_node(lab, name).await?;
+    link::clients::update_client_relays(op).await?;
+    Ok(RestoreOutput::Restored { backup, reading })
+}
+
+/// The backup to use, and the target that PostgreSQL gets.
+async fn resolve_target(op: &Operation<impl Runtime>, plan: &RestorePlan) -> Result<(BackupName, Target)> {
+    let name = &plan.request.node;
+    let (target, position) = if plan.request.target == Target::BeforeDrop {
+        record_command(op, name, restore::FIND_DROP_COMMAND);
+        let record = shell::run_own_script(&op.lab, name, restore::FIND_DROP_SCRIPT, &[], TIMEOUT).await?;
+        let none =
+            "no archived transaction has dropped a table. If one just did, `archive switch` archives its segment";
+        let (xid, lsn) = restore::parse_commit_record(&record).ok_or_else(|| Failure(none.to_owned()))?;
+        op.steps.record_note(format!("(the last one is transaction {xid}, at {lsn})"));
+        (Target::BeforeXid(xid), lsn)
+    } else {
+        (plan.request.target.clone(), Lsn(u64::MAX))
+    };
+    let (backup, _) = plan.backups.iter().rfind(|(_, end)| *end <= position).ok_or_else(|| {
+        Failure(format!(
+            "the backup is newer than the last archived drop, at {position}, and recovery only goes forward. If a table \
+             was dropped since, `archive switch` archives that segment"
+        ))
+    })?;
+    Ok((backup.clone(), target))
+}
+
+/// A server that ends meanwhile is not noticed here.
+async fn wait_until_recovery_stops(control: &Control) -> Result<()> {
+    control.wait_until_ready(TIMEOUT).await?;
+    while !control.has_row(sql::HAS_STOPPED).await.unwrap_or(false) {
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Reads a restored copy, without waiting for a lock of replay. The model gets a sample first.
+async fn read_copy(lab: &Context<impl Nodes>, name: &NodeName, started: Instant) -> Result<CopyReading> {
+    let control = lab.control_connection(name)?.with_long_timeout();
+    let sample = control.sample().await?;
+    lab.report_observation(name, NodeObservation::Sample(Box::new(sample.clone()))).await;
+    let locked = control.query_column(sql::LOCKED_TABLES).await?;
+    let rows = if locked.iter().any(|table| table == sql::WRITES_TABLE) {
+        Err("their table is locked".to_owned())
+    } else {
+        let read = control.read_visible_writes().await.map_err(|why| why.to_string());
+        read.map(|read| read.rows().cloned().unwrap_or_default())
+    };
+    let end = match sample.role {
+        Role::Primary => control.ancestor_fork_points(sample.timeline).await?.pop(),
+        Role::Standby => {
+            Some((control.query_value(sql::REPLAYED_TIMELINE).await?, sample.replayed.unwrap_or(sample.wal)))
+        }
+    };
+    let reached_us = control.query_column(sql::REACHED).await?.first().and_then(|us| us.parse().ok());
+    Ok(CopyReading { clock_us: clock_at(&control, started).await?, reached_us, end, locked, rows })
+}
+
+/// The server's clock at an earlier moment, in microseconds since 1970. The time that the query takes makes it late, never early.
+async fn clock_at(control: &Control, moment: Instant) -> Result<i64> {
+    let elapsed = moment.elapsed().as_micros() as u64;
+    Ok(control.query_value::<i64>(sql::CLOCK).await?.saturating_sub_unsigned(elapsed))
+}
+
+fn record_command(op: &Operation<impl Nodes>, node: &NodeName, command: &str) {
+    op.steps.push(ExactStep::Program { node: node.clone(), argv: vec![command.to_owned()] });
+}

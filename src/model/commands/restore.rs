@@ -1,0 +1,286 @@
+//! Base backups, restore points and restores. `model/restore` has their state.
+
+use crate::model::basics::text::format_bytes;
+use crate::model::commands::action::Action;
+use crate::model::commands::checks::{
+    require_member, require_node, require_none_in_progress, require_not_rejoining, require_primary, require_running,
+    require_unused_name,
+};
+use crate::model::commands::facts::{CommandFacts, NodeScope, ProcessEffect};
+use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::model::commands::syntax::spellings;
+use crate::model::commands::{Command, CommandOrigin};
+use crate::model::lab::journal::Tone;
+use crate::model::lab::messages::{Effect, OpOutput};
+use crate::model::nodes::sample::NodeState;
+use crate::model::restore::plan::RestoreAction;
+use crate::model::restore::target::{PointName, RestoreRequest};
+use crate::model::restore::{Backup, BackupContents, BackupName, RestoreOutput, RestorePoint, copies, words};
+use crate::model::{Lsn, Model, ModelMut, Node, NodeName, Op, OpId};
+
+/// A command about base backups and the nodes that are restored from them.
+#[derive(Clone, Debug, PartialEq)]
+pub enum RestoreCommand {
+    Backup { name: Option<BackupName>, from: Option<NodeName> },
+    Point(PointName),
+    Restore(RestoreRequest),
+    Count(NodeName),
+}
+
+use RestoreCommand as C;
+
+spellings! {
+    RestoreCommand;
+    "backup" "[NAME] [from NODE]" "take a base backup with pg_basebackup, by default of the primary":
+        [] => Backup { name: None, from: None };
+        ["from" from] => Backup { name: None, from: Some(from) };
+        [name "from" from] => Backup { name: Some(name), from: Some(from) };
+        [name] => Backup { name: Some(name), from: None };
+    "restore-point" "NAME" "mark this moment in the primary's WAL, as a target for `restore`":
+        [name] => Point(name);
+    "restore" "NEW [from BACKUP] [to TARGET] [timeline N] [archive on]" "a new node from a backup and the archive; TARGET is latest, 30s ago, 00:41, a timestamp, an LSN, a restore point, before XID or before drop":
+        [(request..)] => Restore(request);
+    "count" "NODE" "count the acknowledged writes of a restored copy again: present, left out and missing":
+        [node] => Count(node);
+}
+
+impl C {
+    pub(super) fn facts(&self) -> CommandFacts {
+        match self {
+            Self::Backup { from, .. } => CommandFacts {
+                names: Vec::from_iter(from.clone()),
+                needs_engine: true,
+                validated_against: NodeScope::AllNodes,
+                ..CommandFacts::default()
+            },
+            Self::Point(_) => CommandFacts::default(),
+            Self::Restore(request) => CommandFacts {
+                names: Vec::new(),
+                creates: Some(request.node.clone()),
+                ..CommandFacts::with_process_effect(ProcessEffect::Starts, &request.node)
+            },
+            Self::Count(node) => CommandFacts { read_only: true, ..CommandFacts::naming_nodes(&[node]) },
+        }
+    }
+
+    pub(in crate::model) fn is_backup(command: &Command) -> bool {
+        matches!(command, Command::Restore(Self::Backup { .. }))
+    }
+
+    /// Whether `given` does what this one asks for. What this one leaves to a default, `given` may name.
+    pub(super) fn is_equivalent(&self, given: &Self) -> bool {
+        match (self, given) {
+            (Self::Backup { name, from }, Self::Backup { name: other, from: source }) => {
+                (name.is_none() || name == other) && (from.is_none() || from == source)
+            }
+            (Self::Restore(wanted), Self::Restore(given)) if wanted.backup.is_none() => {
+                *wanted == RestoreRequest { backup: None, ..given.clone() }
+            }
+            _ => self == given,
+        }
+    }
+}
+
+impl CommandHandler for C {
+    fn validate(&self, model: Model) -> ValidationResult {
+        if model.group_name.is_some() {
+            return Err("backups and restores need a lab with one primary".to_owned());
+        }
+        match self {
+            Self::Backup { name, from } => validate_backup(model, name.as_ref(), from.as_ref()),
+            Self::Point(name) if model.recovery.point(name.as_str()).is_some() => {
+                Err(format!("the restore point {name} already exists, and recovery would stop at the first one"))
+            }
+            Self::Point(_) => require_primary(model.primary_node()),
+            Self::Restore(request) => validate_restore(model, request),
+            Self::Count(name) => {
+                require_running(model, name)?;
+                require_not_rejoining(model, name)?;
+                // Without a sample it may be one that was just restored by hand.
+                let node = require_node(model, name)?;
+                if node.setup().is_some() && !node.is_restored {
+                    return Err(format!("{name} is not a restored copy; `verify` counts the writes of the cluster"));
+                }
+                Ok(())
+            }
+        }
+    }
+
+    fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
+        let primary = || model.primary.clone().ok_or("there is no primary");
+        Ok(Started::Work(Action::Restore(match self.clone() {
+            Self::Backup { name, from } => RestoreAction::Backup {
+                name: name.or_else(|| model.recovery.next_backup_name()).ok_or("the backup needs a name")?,
+                source: from.map_or_else(primary, Ok)?,
+                room: room_for_backup(model.view()),
+            },
+            Self::Point(name) => RestoreAction::CreatePoint { node: primary()?, name },
+            Self::Restore(request) => RestoreAction::Restore(model.view().plan_restore(&request)?),
+            Self::Count(node) => RestoreAction::Count(node),
+        })))
+    }
+
+    fn prepare_operation(&self, model: &mut ModelMut, _: OpId, op: &mut Op) -> Vec<Effect> {
+        match self {
+            Self::Backup { from, .. } => op.targets = Vec::from_iter(from.clone().or_else(|| model.primary.clone())),
+            Self::Restore(request) if model.node(&request.node).is_none() => {
+                model.nodes.push(Node::new(request.node.clone(), None));
+                copies::begin(model, &request.node, false);
+                if let Some(restore) = model.restore_mut(&request.node) {
+                    restore.archives = request.archives;
+                }
+            }
+            Self::Restore(_) | Self::Point(_) | Self::Count(_) => {}
+        }
+        Vec::new()
+    }
+
+    fn explain_failure(&self, model: Model) -> Option<String> {
+        if let Self::Restore(request) = self { words::explain_failure(model, request) } else { None }
+    }
+
+    fn on_failure(&self, model: &mut ModelMut) {
+        if let Self::Restore(RestoreRequest { node, .. }) = self {
+            model.nodes.retain(|other| other.name != *node);
+            if let Some(at) = model.recovery.restores.iter().rposition(|restore| restore.node == *node) {
+                model.recovery.restores.remove(at);
+            }
+        }
+    }
+
+    /// A dry run has no output: what it creates must exist all the same.
+    fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
+        let output = if let OpOutput::Restore(output) = ended.outcome { Some(&**output) } else { None };
+        match self {
+            Self::Backup { name, .. } => record_backup(model, name.as_ref(), ended.op, output),
+            Self::Point(name) => {
+                let lsn = if let Some(RestoreOutput::PointCreated(lsn)) = output { *lsn } else { Lsn(0) };
+                model.recovery.points.push(RestorePoint { name: name.clone(), at: ended.op.since, lsn });
+            }
+            Self::Restore(RestoreRequest { node, .. }) => {
+                model.set_node_state(node, NodeState::Running);
+                model.node_mut(node).iter_mut().for_each(|node| node.phase = None);
+                copies::follow_recovery(model, node);
+                if let Some(RestoreOutput::Restored { backup, reading }) = output {
+                    model.restore_mut(node).iter_mut().for_each(|restore| restore.backup = Some(backup.clone()));
+                    copies::record_reading(model, node, ended.op.since, reading);
+                }
+            }
+            Self::Count(node) => {
+                if let Some(RestoreOutput::Counted(reading)) = output {
+                    copies::record_reading(model, node, ended.op.since, reading);
+                }
+            }
+        }
+        Vec::new()
+    }
+
+    fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
+        let OpOutput::Restore(output) = ended.outcome else { return (Tone::Plain, format!("{self}: done")) };
+        let described = match (self, &**output) {
+            (Self::Backup { .. }, _) => model.recovery.backups.last().map(|backup| describe_backup(model, backup)),
+            (Self::Point(name), RestoreOutput::PointCreated(lsn)) => Some((
+                Tone::Plain,
+                format!("the restore point {name} is at {lsn}; it can be restored once its segment is archived"),
+            )),
+            (Self::Restore(RestoreRequest { node, .. }), RestoreOutput::Restored { reading, .. })
+            | (Self::Count(node), RestoreOutput::Counted(reading)) => {
+                let restore = model.node(node).and_then(|node| model.restore_of(node));
+                restore.map(|restore| words::describe_copy(model, restore, reading))
+            }
+            _ => None,
+        };
+        described.unwrap_or_else(|| (Tone::Plain, format!("{self}: done")))
+    }
+}
+
+fn validate_backup(model: Model, name: Option<&BackupName>, from: Option<&NodeName>) -> ValidationResult {
+    require_none_in_progress(model, C::is_backup)?;
+    if let Some(name) = name.filter(|name| model.recovery.backup(name).is_some()) {
+        return Err(format!("the backup {name} already exists; choose another name"));
+    }
+    if name.is_some_and(|name| name.as_str() == "from") {
+        return Err("`from` needs a node: `backup from s1`".to_owned());
+    }
+    if let Some(why) = model.why_store_is_full() {
+        return Err(why);
+    }
+    let Some(from) = from else { return require_primary(model.primary_node()) };
+    require_running(model, from)?;
+    require_not_rejoining(model, from)?;
+    require_member(model, from)?;
+    let node = require_node(model, from)?;
+    if node.setup().is_some() && !model.has_own_system_identifier(node) {
+        return Err(format!("{from} is a separate cluster: the archive has none of its WAL"));
+    }
+    Ok(())
+}
+
+fn validate_restore(model: Model, request: &RestoreRequest) -> ValidationResult {
+    require_unused_name(model, &request.node)?;
+    let plan = model.plan_restore(request)?;
+    let backup = plan.backups.last().and_then(|(name, _)| model.recovery.backup(name));
+    match backup.zip(room_on_disk(model)).filter(|(backup, (room, _))| backup.contents.bytes > *room) {
+        Some((backup, (_, why))) => Err(format!("the copy needs {}, but {why}", format_bytes(backup.contents.bytes))),
+        None => Ok(()),
+    }
+}
+
+/// The bytes that may be written before the disk floor is reached, and that in words.
+fn room_on_disk(model: Model) -> Option<(u64, String)> {
+    let (free, floor) = (model.shared.disk_free?, model.shared.disk_floor);
+    let why = format!("{} are free on the disk, and the lab keeps {} free", format_bytes(free), format_bytes(floor));
+    Some((free.saturating_sub(floor), why))
+}
+
+fn room_for_backup(model: Model) -> Option<(u64, String)> {
+    let (size, limit) = (model.archive.store.total_bytes(), model.archive.limit_bytes());
+    let why =
+        format!("the store has {} of {}; `archive limit SIZE` raises that", format_bytes(size), format_bytes(limit));
+    room_on_disk(model).into_iter().chain([(limit.saturating_sub(size), why)]).min()
+}
+
+fn record_backup(model: &mut ModelMut, name: Option<&BackupName>, op: &Op, output: Option<&RestoreOutput>) {
+    let name = name.cloned().or_else(|| model.recovery.next_backup_name());
+    let (Some(name), source, contents) = (name, op.targets.first().cloned(), BackupContents::default()) else { return };
+    let mut backup = Backup { name, source, started: op.since, finished: model.shared.now, contents, is_listed: None };
+    if let Some(RestoreOutput::BackedUp { contents, clock_us }) = output {
+        backup.contents = contents.clone();
+        model.recovery.set_clock(op.since, *clock_us);
+    }
+    model.recovery.backups.push(backup);
+}
+
+fn describe_backup(model: Model, backup: &Backup) -> (Tone, String) {
+    let BackupContents { timeline, end, bytes, .. } = &backup.contents;
+    let text = format!(
+        "the backup {} is complete: {}, consistent at {end} on timeline {timeline}",
+        backup.name,
+        format_bytes(*bytes)
+    );
+    if model.primary_node().is_some_and(|primary| primary.archiver().is_none()) {
+        return (Tone::Warn, format!("{text}. The primary doesn't archive its WAL, so no later write can be restored"));
+    }
+    (Tone::Good, text)
+}
+
+/// The action that ends the recovery of a restored copy.
+pub(super) fn promote_copy(model: Model, name: &NodeName) -> Action {
+    let restore = model.node(name).and_then(|node| model.restore_of(node));
+    let resets_lock_timeout = restore.is_some_and(|restore| !restore.by_hand);
+    Action::Restore(RestoreAction::Promote { node: name.clone(), resets_lock_timeout })
+}
+
+/// Records that promotion, and the writes that it has made readable.
+pub(super) fn on_copy_promoted(model: &mut ModelMut, name: &NodeName, ended: &Completed<'_>) {
+    let timeline = model.node(name).and_then(|node| node.sample.as_ref()).map(|sample| sample.timeline);
+    model.restore_mut(name).iter_mut().for_each(|restore| restore.promoted_to = timeline);
+    C::Count(name.clone()).on_success(model, ended);
+}
+
+pub(super) fn describe_copy_promotion(model: Model, name: &NodeName, ended: &Completed<'_>) -> (Tone, String) {
+    let timeline = model.node(name).and_then(|node| model.restore_of(node)?.promoted_to).unwrap_or_default();
+    let (tone, counts) = C::Count(name.clone()).describe_completion(model, ended);
+    let counts = counts.split(". ").next().unwrap_or_default();
+    (tone, format!("{}; {counts}", words::describe_promotion(name, timeline)))
+}

@@ -1,0 +1,149 @@
+//! Turns a request into what `drive` needs: the backup, and the target in PostgreSQL's terms.
+
+use crate::model::basics::text::joined;
+use crate::model::nodes::standby_settings::AT_LEAST;
+use crate::model::restore::target::{PointName, RestoreRequest, Target, format_lab_time, format_timestamp};
+use crate::model::restore::{Backup, BackupName};
+use crate::model::{Lsn, Model, NodeName, Stamp};
+
+/// The work of this family.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RestoreAction {
+    /// `room`: how many bytes the backup may take, and what limits them.
+    Backup {
+        name: BackupName,
+        source: NodeName,
+        room: Option<(u64, String)>,
+    },
+    CreatePoint {
+        node: NodeName,
+        name: PointName,
+    },
+    Restore(RestorePlan),
+    Count(NodeName),
+    /// `resets_lock_timeout`: the lab has set one for the pause.
+    Promote {
+        node: NodeName,
+        resets_lock_timeout: bool,
+    },
+}
+
+/// A restore, ready to run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestorePlan {
+    /// Its target is never relative to the lab's time.
+    pub request: RestoreRequest,
+    /// The backups that may be used, each with its end; the best one last. Only the search for a drop leaves a choice.
+    pub backups: Vec<(BackupName, Lsn)>,
+    /// Settings that recovery needs as high as they were on the primary, where a server has raised them.
+    pub limits: Vec<(&'static str, u64)>,
+}
+
+impl Target {
+    /// The setting for it, and its value; None for the end of the archive, and for a target that isn't resolved yet.
+    pub fn setting(&self) -> Option<(&'static str, String)> {
+        match self {
+            Self::Latest | Self::Ago(_) | Self::LabTime(_) | Self::BeforeDrop => None,
+            Self::Timestamp(us) => Some(("recovery_target_time", format_timestamp(*us))),
+            Self::Lsn(lsn) => Some(("recovery_target_lsn", lsn.to_string())),
+            Self::Point(name) => Some(("recovery_target_name", name.to_string())),
+            Self::BeforeXid(xid) => Some(("recovery_target_xid", xid.to_string())),
+        }
+    }
+}
+
+impl Model<'_> {
+    /// The plan for a request that is made now. The error says why it can't succeed.
+    pub fn plan_restore(self, request: &RestoreRequest) -> Result<RestorePlan, String> {
+        let (log, now) = (&self.recovery, self.shared.now);
+        let at = self.time_of_target(&request.target, now);
+        if let Some(at) = at.filter(|at| *at > now) {
+            return Err(format!(
+                "the target {} is in the future: it is {} now",
+                at.format_elapsed(),
+                now.format_elapsed()
+            ));
+        }
+        let mut backups: Vec<&Backup> = match &request.backup {
+            _ if log.available_backups().next().is_none() => {
+                return Err("there is no base backup, and WAL alone can't be restored; `backup` takes one".to_owned());
+            }
+            Some(name) => vec![log.backup(name).ok_or_else(|| {
+                format!(
+                    "there is no backup {name}; the backups are {}",
+                    joined(log.available_backups().map(|b| &b.name), ", ")
+                )
+            })?],
+            None => log.available_backups().collect(),
+        };
+        let is_usable = |backup: &Backup| self.is_before_target(backup, &request.target, at);
+        if !is_usable(backups[0]) {
+            let older = log.available_backups().rfind(|backup| is_usable(backup));
+            return Err(describe_newer_backup(backups[0], older));
+        }
+        backups.retain(|backup| is_usable(backup));
+        // Only the oldest backup surely precedes a restore point that the lab didn't create.
+        if matches!(&request.target, Target::Point(name) if log.point(name.as_str()).is_none()) {
+            backups.truncate(1);
+        }
+        let is_relative = matches!(request.target, Target::Ago(_) | Target::LabTime(_));
+        if is_relative && at.is_none() && backups[0].source.is_none() {
+            return Err(
+                "the lab reads the servers' clock with its own first `backup`; write the target as a timestamp"
+                    .to_owned(),
+            );
+        }
+        let absolute = at.filter(|_| is_relative).map(|at| Target::Timestamp(log.to_server_time(at)));
+        Ok(RestorePlan {
+            request: RestoreRequest { target: absolute.unwrap_or_else(|| request.target.clone()), ..request.clone() },
+            backups: backups.iter().map(|backup| (backup.name.clone(), backup.contents.end)).collect(),
+            limits: self.raised_limits(),
+        })
+    }
+
+    /// The lab's time of a target that was asked for at `asked`, if it is a time. A dry run, which never reads a clock, knows none.
+    pub(in crate::model) fn time_of_target(self, target: &Target, asked: Stamp) -> Option<Stamp> {
+        self.recovery.epoch_us?;
+        match target {
+            Target::Ago(us) => Some(Stamp(asked.0.saturating_sub(*us))),
+            Target::LabTime(at) => Some(*at),
+            Target::Timestamp(us) => self.recovery.to_lab_time(*us),
+            Target::Latest | Target::Lsn(_) | Target::Point(_) | Target::BeforeXid(_) | Target::BeforeDrop => None,
+        }
+    }
+
+    /// False only if the backup is known to be too new. PostgreSQL doesn't notice that for a time, if nothing was committed during the backup.
+    fn is_before_target(self, backup: &Backup, target: &Target, at: Option<Stamp>) -> bool {
+        match target {
+            Target::Latest | Target::BeforeDrop => true,
+            Target::Ago(_) | Target::LabTime(_) | Target::Timestamp(_) => at.is_none_or(|at| backup.finished <= at),
+            Target::Lsn(lsn) => backup.contents.end <= *lsn,
+            Target::Point(name) => {
+                self.recovery.point(name.as_str()).is_none_or(|point| backup.contents.end <= point.lsn)
+            }
+            Target::BeforeXid(xid) => backup.contents.xmin <= u64::from(*xid),
+        }
+    }
+
+    /// With a lower value recovery would pause where the WAL has the change (manual, "Hot Standby").
+    fn raised_limits(self) -> Vec<(&'static str, u64)> {
+        let all: Vec<[u64; 5]> = self.nodes.iter().filter_map(|node| node.sample.as_ref()?.limits).collect();
+        let is_changed = |name: &str| self.nodes.iter().any(|node| node.changed.contains_key(name));
+        let raised = |(at, name): (usize, &'static str)| {
+            let values = all.iter().map(|limits| limits[at]);
+            let (lowest, highest) = (values.clone().min()?, values.max()?);
+            (lowest < highest || is_changed(name)).then_some((name, highest))
+        };
+        AT_LEAST.into_iter().enumerate().filter_map(raised).collect()
+    }
+}
+
+fn describe_newer_backup(backup: &Backup, older: Option<&Backup>) -> String {
+    let next = older.map_or("There is no older backup".to_owned(), |older| format!("Use `from {}`", older.name));
+    format!(
+        "the backup {} is newer than the target: it ends at {} ({}), and recovery only goes forward. {next}",
+        backup.name,
+        format_lab_time(backup.finished),
+        backup.contents.end
+    )
+}
