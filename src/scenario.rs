@@ -19,6 +19,7 @@ mod edition;
 pub mod fields;
 mod file;
 mod flow;
+pub mod markdown;
 pub mod recipes;
 pub mod regular_file;
 mod schema;

@@ -5,11 +5,15 @@ use std::sync::{Arc, Mutex};
 
 use crate::cli::GlobalOptions;
 use crate::model::commands::Command;
-use crate::model::{Lab, lock_ignoring_poison};
+use crate::model::lessons::script::Script;
+use crate::model::{Lab, escape_control_chars, lock_ignoring_poison};
 use crate::pg::secret::Secret;
 use crate::recording::keyframes::Mark;
+use crate::scenario::course::Course;
 use crate::ui::View;
 use crate::ui::class::ClassStatus;
+use crate::ui::next_lesson::NextLesson;
+use audience::Audience;
 use broadcast::Broadcast;
 use pair::PairReporter;
 use server::ShareServer;
@@ -17,6 +21,7 @@ use server::ShareServer;
 mod audience;
 mod broadcast;
 mod events;
+mod identity;
 mod pair;
 mod server;
 
@@ -29,6 +34,8 @@ struct ClassroomState {
     /// Whether the command-line flags were applied.
     started: bool,
     presenter: Option<(ShareServer, Broadcast)>,
+    /// It outlasts `share off`, for the summary at the end.
+    audience: Arc<Mutex<Audience>>,
     /// Whether the address was asked for, and the screen hasn't shown it yet.
     show_invite: bool,
     pair: Option<PairReporter>,
@@ -59,7 +66,10 @@ impl Classroom {
             }
             ("", _) => {}
             (_, Some((server, _))) => return Err(format!("the lab is shared at {}: `share off` first", server.url())),
-            (_, None) => state.presenter = Some((ShareServer::start(address)?, Broadcast::new())),
+            (_, None) => {
+                let server = ShareServer::start(address, Arc::clone(&state.audience))?;
+                state.presenter = Some((server, Broadcast::new()));
+            }
         }
         let unshared =
             || format!("the lab is not shared. Name an address of this machine: share {}", default_route_ip());
@@ -70,10 +80,10 @@ impl Classroom {
 
     /// Sends pending updates to viewers and to the teacher's list. `secrets` must never be sent.
     pub fn publish_lab_updates(&self, lab: &Lab, marks: &[Mark], secrets: &[&Secret]) {
-        let mut state = lock_ignoring_poison(&self.0);
+        let state = &mut *lock_ignoring_poison(&self.0);
         if let Some((server, broadcast)) = &mut state.presenter {
-            lock_ignoring_poison(&server.site.audience).sync_with_lab(lab);
-            broadcast.send_event_if_due(lab, marks, secrets, &server.site.events);
+            lock_ignoring_poison(&state.audience).sync_with_lab(lab);
+            broadcast.send_event_if_due(lab, marks, secrets, server);
         }
         if let Some(pair) = &mut state.pair {
             pair.sync_lesson_progress(lab);
@@ -94,6 +104,24 @@ impl Classroom {
     /// The class status for the presenter; None while nothing is shared.
     pub fn class_status(&self) -> Option<ClassStatus> {
         lock_ignoring_poison(&self.0).presenter.as_ref().map(|(server, _)| server.class_status())
+    }
+
+    /// Sets the lessons of the class, by their file names without directory and extension. Pairs follow them.
+    pub fn set_plan(&self, lessons: Vec<String>) {
+        let state = lock_ignoring_poison(&self.0);
+        lock_ignoring_poison(&state.audience).plan = lessons;
+    }
+
+    /// The lesson that the teacher's plan has next for this pair. None unless it has joined a class with a plan.
+    pub fn planned_lesson_after(&self, script: &Script, course: &Course) -> Option<NextLesson> {
+        lock_ignoring_poison(&self.0).pair.as_ref()?.planned_lesson_after(script, course)
+    }
+
+    /// The votes and the list of pairs, safe to print. Empty if nobody took part.
+    pub fn summary(&self) -> String {
+        let state = lock_ignoring_poison(&self.0);
+        let lines = lock_ignoring_poison(&state.audience).summary_lines();
+        lines.iter().map(|line| escape_control_chars(line) + "\n").collect()
     }
 
     /// Records a learner's command as part of their solution.

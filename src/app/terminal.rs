@@ -88,9 +88,6 @@ pub async fn show_lab_until_quit<R: Runtime>(
 ) -> Result<QuitMode> {
     let course = common.open_course()?;
     let mut screen = Screen::enter(common)?;
-    if let Some(script) = session.lab.shared.lesson() {
-        screen.view.next_lesson = NextLesson::in_course(&course, script, mode.on_core_path);
-    }
     (screen.view.keep, screen.view.class) = (mode.keep, mode.class.clone());
     session.projector = Some(Projector { class: mode.class.clone(), ..Projector::default() });
     let mut live = LiveScreen { screen, session, past: None };
@@ -104,6 +101,11 @@ pub async fn show_lab_until_quit<R: Runtime>(
             live.screen.view.show_toast(Tone::Warn, warning);
         }
         if Instant::now() >= due {
+            if let Some(script) = live.session.lab.shared.lesson() {
+                let planned = live.session.classroom.planned_lesson_after(script, &course);
+                live.screen.view.next_lesson =
+                    planned.unwrap_or_else(|| NextLesson::in_course(&course, script, mode.on_core_path));
+            }
             live.draw()?;
             drawn = Instant::now();
             due = drawn + live.time_until_next_frame();

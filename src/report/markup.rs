@@ -2,9 +2,10 @@
 
 use std::fmt::Display;
 
-use pulldown_cmark::{Event, Parser, TagEnd};
+use pulldown_cmark::{Alignment, Event, Tag, TagEnd};
 
 use crate::model::basics::text::is_terminal_control_char;
+use crate::scenario::markdown::{events, link_address};
 
 /// An attribute: its name, and a value that will be escaped.
 pub(crate) type Attribute<'a> = (&'static str, &'a dyn Display);
@@ -45,12 +46,12 @@ impl Markup {
         self
     }
 
-    /// Adds a lesson's Markdown in one line: emphasis and code become elements, the rest is text.
+    /// Adds a lesson's Markdown in one line: emphasis, code and links become elements, the rest is text.
     pub(crate) fn inline_markdown(&mut self, markdown: &str) -> &mut Self {
         self.write_markdown(markdown, ' ', |end| html_element_name(end).filter(|name| ["em", "strong"].contains(name)))
     }
 
-    /// Adds a lesson's Markdown with its paragraphs, lists, headings and blocks of code.
+    /// Adds a lesson's Markdown with its paragraphs, lists, headings, tables and blocks of code.
     pub(crate) fn block_markdown(&mut self, markdown: &str) -> &mut Self {
         self.write_markdown(markdown, '\n', html_element_name)
     }
@@ -62,15 +63,45 @@ impl Markup {
         element: fn(TagEnd) -> Option<&'static str>,
     ) -> &mut Self {
         let kept: String = printable_chars(markdown).collect();
-        for event in Parser::new(&kept) {
+        // The element of each open tag, if it has one.
+        let mut open: Vec<Option<&'static str>> = Vec::new();
+        let (mut alignments, mut cells) = (Vec::<Alignment>::new(), 0_usize);
+        for event in events(&kept) {
             match event {
-                Event::Start(tag) if let Some(name) = element(tag.to_end()) => self.write_tag(name, &[], ">"),
-                Event::End(end) if let Some(name) = element(end) => self.text += &format!("</{name}>"),
+                Event::Start(tag) if let Some(address) = link_address(&tag) => {
+                    self.write_tag("a", &[("href", &address), ("target", &"_blank"), ("rel", &"noreferrer")], ">");
+                    open.push(Some("a"));
+                }
+                Event::Start(Tag::TableCell) if element(TagEnd::TableCell).is_some() => {
+                    let name = if cells < alignments.len() { "th" } else { "td" };
+                    let class = match alignments.get(cells % alignments.len().max(1)) {
+                        Some(Alignment::Right) => "end",
+                        Some(Alignment::Center) => "centre",
+                        _ => "start",
+                    };
+                    cells += 1;
+                    self.write_tag(name, &[("class", &class)], ">");
+                    open.push(Some(name));
+                }
+                Event::Start(tag) => {
+                    let name = element(tag.to_end());
+                    if let Some(name) = name {
+                        self.write_tag(name, &[], ">");
+                    }
+                    open.push(name);
+                    if let Tag::Table(of_table) = tag {
+                        (alignments, cells) = (of_table, 0);
+                    }
+                }
+                Event::End(end) => match open.pop().flatten() {
+                    Some(name) => self.text += &format!("</{name}>"),
+                    None if matches!(end, TagEnd::Paragraph | TagEnd::Item) => self.text.push(line_break),
+                    None if end == TagEnd::TableCell => self.text.push_str(" | "),
+                    None => {}
+                },
                 Event::Code(code) => self.text += &format!("<code>{}</code>", escape(&code)),
                 Event::Text(text) | Event::Html(text) | Event::InlineHtml(text) => self.text += &escape(&text),
-                Event::SoftBreak | Event::HardBreak | Event::End(TagEnd::Paragraph | TagEnd::Item) => {
-                    self.text.push(line_break);
-                }
+                Event::SoftBreak | Event::HardBreak => self.text.push(line_break),
                 _ => {}
             }
         }
@@ -114,7 +145,7 @@ impl Markup {
     }
 }
 
-/// The HTML element of a piece of Markdown. Links, pictures and tables have none: their text stays.
+/// The HTML element of a piece of Markdown. Pictures and unsafe links have none: their text stays.
 fn html_element_name(of: TagEnd) -> Option<&'static str> {
     Some(match of {
         TagEnd::Paragraph => "p",
@@ -124,6 +155,9 @@ fn html_element_name(of: TagEnd) -> Option<&'static str> {
         TagEnd::List(true) => "ol",
         TagEnd::List(false) => "ul",
         TagEnd::Item => "li",
+        TagEnd::Table => "table",
+        TagEnd::TableHead | TagEnd::TableRow => "tr",
+        TagEnd::TableCell => "td",
         TagEnd::Emphasis => "em",
         TagEnd::Strong => "strong",
         _ => return None,

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
+use crate::model::basics::text::quote_shell_word;
 use crate::scenario::{self, Consent, Diagnostics, Edition, LoadError, Scenario};
 
 mod file;
@@ -76,7 +77,7 @@ impl Course {
             return Err(unreadable(format!("there is no such folder; a course is a folder with a {COURSE_FILE}")));
         }
         if !file.exists() {
-            let file = file.display();
+            let file = quote_shell_word(&file.to_string_lossy());
             return Err(unreadable(format!("it has no {COURSE_FILE}; `replab new {file}` writes one")));
         }
         file::check_inside(dir, &file).map_err(|why| unreadable(format!("{COURSE_FILE} {why}")))?;
@@ -115,8 +116,10 @@ impl Course {
     pub fn play_arguments(&self, source: &str) -> String {
         match (self.lesson_of(source), &self.dir) {
             (Some(lesson), None) => format!("play {:02}", lesson.number),
-            (Some(lesson), Some(dir)) => format!("play {:02} --course {}", lesson.number, dir.display()),
-            (None, _) => format!("play {source}"),
+            (Some(lesson), Some(dir)) => {
+                format!("play {:02} --course {}", lesson.number, quote_shell_word(&dir.to_string_lossy()))
+            }
+            (None, _) => format!("play {}", quote_shell_word(source)),
         }
     }
 

@@ -9,7 +9,9 @@ use crate::model::nodes::topology::Topology;
 use crate::scenario::edition::{self, Edition};
 use crate::scenario::table::{TomlTable, scalar_as_setting_text, span_without_quotes};
 use crate::scenario::tree::FileReader;
-use crate::scenario::{Consent, Diagnostics, Scenario, cluster, fields, flow, recipes, settings, student_copy, vars};
+use crate::scenario::{
+    Consent, Diagnostics, Scenario, cluster, fields, flow, markdown, recipes, settings, student_copy, vars,
+};
 
 /// Reads a lesson with the steps of this edition; None if there is an error. The diagnostics cover the steps of all editions:
 /// of every PostgreSQL version and of every built-in solution.
@@ -41,6 +43,7 @@ fn read_lesson(reader: &mut FileReader<'_>, name: &str, file: &TomlTable<'_>, re
     let topology = add_settings_to_topology(reader, file, topology);
     let vars = vars::read(reader, file);
     let steps = file.tables("step");
+    markdown::check_steps(reader, &steps);
     let is_student_copy = file.has(student_copy::FIELD);
     let majors = edition::majors_where_steps_differ(reader, &steps);
     let solutions = edition::solution_count(reader, &steps, is_student_copy);

@@ -96,6 +96,11 @@ impl<'a> FileReader<'a> {
         self.diagnostics.shown.len() >= SHOWN_MAX && self.has_errors()
     }
 
+    /// Whether the limit of diagnostics that are shown was passed.
+    pub fn has_omitted_diagnostics(&self) -> bool {
+        self.diagnostics.more > 0
+    }
+
     pub fn count_omitted_diagnostic(&mut self) {
         self.diagnostics.more += 1;
     }
@@ -291,6 +296,7 @@ fn display_value(value: &DeValue<'_>) -> String {
         (DeValue::String(text), _) => format!("\"{text:.30}\""),
         (DeValue::Integer(_) | DeValue::Float(_), Some(number)) => format!("{number:.30}"),
         (DeValue::Boolean(b), _) => b.to_string(),
+        (DeValue::Array(items), _) if items.is_empty() => "an empty list".to_owned(),
         (other, _) => describe_value_type(other).to_owned(),
     }
 }

@@ -5,7 +5,12 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::model::basics::text::{count_with_noun, escape_control_chars, singular_or_plural};
-use crate::model::lessons::script::{Script, StepKind};
+use crate::model::lessons::script::{QuizQuestion, Script, StepKind};
+use crate::scenario::markdown::plain_text;
+use crate::ui::prose;
+
+/// The columns of a choice in the one-line result of a vote.
+const CHOICE_WIDTH: usize = 30;
 
 /// Where a lesson stands in a class.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,25 +99,65 @@ pub struct PairProgress {
     pub is_stuck: bool,
     /// Whether it has stopped reporting.
     pub is_away: bool,
+    /// Its best result in each lesson in which it reached a goal. Only the teacher's side has them.
+    #[serde(skip)]
+    pub results: Vec<PairProgress>,
+}
+
+/// A question, and how the audience voted on it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Poll {
+    pub question: QuizQuestion,
+    /// How many took each choice, which count from 0.
+    pub votes: BTreeMap<usize, usize>,
+}
+
+impl Poll {
+    pub fn total(&self) -> usize {
+        self.votes.values().sum()
+    }
+
+    /// Each choice's text in Markdown, its votes, and whether it is the right one.
+    pub fn choices(&self) -> impl Iterator<Item = (&str, usize, bool)> {
+        let choices = self.question.choices.iter().enumerate();
+        choices.map(|(n, text)| (text.as_str(), self.votes.get(&n).copied().unwrap_or(0), n == self.question.answer))
+    }
+
+    /// The question, and below it a line for each choice.
+    pub fn summary_lines(&self) -> Vec<String> {
+        let choice = |(text, votes, is_right): (&str, usize, bool)| {
+            format!("{votes:>5} {} {}", if is_right { "✔" } else { " " }, plain_text(text))
+        };
+        std::iter::once(plain_text(&self.question.text)).chain(self.choices().map(choice)).collect()
+    }
 }
 
 impl ClassStatus {
-    /// How the audience voted on the question that is asked or answered now. `openly`: by choice also before the answer, which would sway the vote.
-    pub fn describe_votes(&self, script: &Script, always_by_choice: bool) -> Option<String> {
+    /// The votes on the question that is asked or answered now, and whether its answer is shown. None if nobody voted.
+    pub fn current_poll(&self, script: &Script) -> Option<(Poll, bool)> {
         let at = script.displayed_text_index()?;
         let step = if let StepKind::Reveal(of) = script.steps.get(at)?.kind { of } else { at };
-        let (question, votes) = (script.question_at_step(step)?, self.votes.get(&step)?);
-        let all = count_with_noun(votes.values().sum::<usize>() as u64, "vote");
-        let choice = |n: usize| {
-            let sign = if n == question.answer { " ✔" } else { "" };
-            format!("{} for choice {}{sign}", votes.get(&n).unwrap_or(&0), n + 1)
+        Some((
+            Poll { question: script.question_at_step(step)?.clone(), votes: self.votes.get(&step)?.clone() },
+            step != at,
+        ))
+    }
+
+    /// The same in a line. `always_by_choice`: by choice also before the answer, which would sway the vote.
+    pub fn describe_votes(&self, script: &Script, always_by_choice: bool) -> Option<String> {
+        let (poll, is_answered) = self.current_poll(script)?;
+        let all = count_with_noun(poll.total() as u64, "vote");
+        if !is_answered && !always_by_choice {
+            return Some(format!("{all} so far"));
+        }
+        let choice = |(text, votes, is_right): (&str, usize, bool)| {
+            format!(
+                "{votes} for “{}”{}",
+                prose::clip(&plain_text(text), CHOICE_WIDTH),
+                if is_right { " ✔" } else { "" }
+            )
         };
-        let choices: Vec<String> = (0..question.choices.len()).map(choice).collect();
-        Some(if step == at && !always_by_choice {
-            format!("{all} so far")
-        } else {
-            format!("{all}: {}", choices.join(", "))
-        })
+        Some(format!("{all}: {}", poll.choices().map(choice).collect::<Vec<_>>().join(", ")))
     }
 
     /// How many follow, and how many are stuck.
@@ -143,12 +188,25 @@ impl ClassStatus {
         let viewers = self.stuck.iter().map(|(text, count)| stuck(*count, "viewer", *text));
         let pairs =
             positions.iter().map(|((lesson, text), count)| format!("{} of {lesson}", stuck(*count, "pair", *text)));
-        let each = self.pairs.iter().enumerate().map(|(n, pair)| format!("pair {}  {}", n + 1, pair.describe()));
-        viewers.chain(pairs).chain(each).map(|line| escape_control_chars(&line)).collect()
+        viewers.chain(pairs).chain(self.pair_lines()).map(|line| escape_control_chars(&line)).collect()
+    }
+
+    /// For each pair: its results in earlier lessons, and where it is now.
+    pub fn pair_lines(&self) -> impl Iterator<Item = String> {
+        (1_usize..).zip(&self.pairs).flat_map(|(number, pair)| {
+            let earlier =
+                pair.results.iter().filter(move |kept| kept.lesson != pair.lesson || kept.is_better_than(pair));
+            earlier.chain([pair]).map(move |result| format!("pair {number}  {}", result.describe()))
+        })
     }
 }
 
 impl PairProgress {
+    /// Whether it has more goals, or as many without the lab's solution.
+    pub fn is_better_than(&self, other: &Self) -> bool {
+        (self.reached, !self.saw_solution) > (other.reached, !other.saw_solution)
+    }
+
     fn describe(&self) -> String {
         let Self { lesson, text, reached, goals, .. } = self;
         let solution = if self.saw_solution { "the lab's solution".to_owned() } else { self.commands.join("; ") };

@@ -1,16 +1,20 @@
-//! A little markdown as wrapped lines: paragraphs, lists, emphasis, code, headings, quotes; no links, no HTML.
+//! A little markdown as wrapped lines: paragraphs, lists, emphasis, code, headings, quotes, tables and links; no HTML.
 
-use pulldown_cmark::{Event, Parser, Tag, TagEnd};
+use pulldown_cmark::{Event, Tag, TagEnd};
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
 use super::prose;
 use super::theme::Theme;
+use crate::scenario::markdown;
+use table::Table;
+
+mod table;
 
 pub(super) fn render(text: &str, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let mut out = MarkdownRenderer { width, theme: *theme, ..MarkdownRenderer::default() };
-    for event in Parser::new(text) {
+    for event in markdown::events(text) {
         out.event(event);
     }
     out.finish_paragraph("");
@@ -31,6 +35,9 @@ struct MarkdownRenderer {
     lists: Vec<Option<u64>>,
     code: bool,
     quote: bool,
+    table: Table,
+    /// The open link's address, and the index of its first span.
+    link: Option<(String, usize)>,
 }
 
 impl MarkdownRenderer {
@@ -59,13 +66,33 @@ impl MarkdownRenderer {
                 self.lists.push(*first);
             }
             Tag::CodeBlock(_) => self.code = true,
+            Tag::Link { .. } => self.link = markdown::link_address(tag).map(|address| (address, self.spans.len())),
+            Tag::Table(alignments) => {
+                self.finish_list_item();
+                self.table = Table { alignments: alignments.clone(), rows: Vec::new() };
+            }
+            Tag::TableHead => {
+                self.push_style(self.theme.strong);
+                self.table.rows.push(Vec::new());
+            }
+            Tag::TableRow => self.table.rows.push(Vec::new()),
             _ => {}
         }
     }
 
     fn end_tag(&mut self, tag: TagEnd) {
         match tag {
-            TagEnd::Strong | TagEnd::Emphasis => _ = self.styles.pop(),
+            TagEnd::Strong | TagEnd::Emphasis | TagEnd::TableHead => _ = self.styles.pop(),
+            TagEnd::Link => self.finish_link(),
+            TagEnd::TableCell => {
+                if let Some(row) = self.table.rows.last_mut() {
+                    row.push(std::mem::take(&mut self.spans));
+                }
+            }
+            TagEnd::Table => {
+                self.lines.extend(self.table.lines(self.width, self.theme.dim));
+                self.ensure_blank_line();
+            }
             TagEnd::Heading(_) => {
                 self.styles.pop();
                 self.finish_paragraph("");
@@ -103,6 +130,15 @@ impl MarkdownRenderer {
     fn text(&mut self, text: &str) {
         let style = self.styles.last().copied().unwrap_or_default();
         self.spans.push(Span::styled(text.to_owned(), style));
+    }
+
+    /// A terminal can't hide an address behind a text, so it follows the text.
+    fn finish_link(&mut self) {
+        let Some((address, first)) = self.link.take() else { return };
+        let text: String = self.spans.iter().skip(first).map(|span| &*span.content).collect();
+        if text != address.trim_start_matches("mailto:") {
+            self.spans.push(span!(self.theme.dim; " ({address})"));
+        }
     }
 
     fn push_code_block(&mut self, text: &str) {

@@ -215,9 +215,15 @@ fn viewers_follow_a_class_through_rewind_and_reconnect() {
     choose(&mut lost, 1);
     projector.until_text("3 votes so far");
     projector.keys("2");
-    projector.until_text("3 votes: 1 for choice 1, 2 for choice 2 ✔");
+    projector.until_text("3 votes: 1 for “Yes”, 2 for “No” ✔");
     pinned.until_text("✔ Right");
     lost.until_text("✖ Not quite");
+    let result = format!("{TEXT}.querySelector('.votes').innerText.split(/\\s+/).join(' ').trim()");
+    assert_eq!(pinned.eval(&result), "3 votes 1 Yes 2 No ✔");
+    pinned.screenshot("live-result");
+    // A reloaded page remembers its vote.
+    pinned.open(&format!("http://{}/{}", shared.at, shared.word));
+    pinned.until_text("✔ Right");
 
     // No frame was missed, and none came twice.
     let frame = lost.eval("$('bar').max");

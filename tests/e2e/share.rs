@@ -31,7 +31,7 @@ do = "freeze s1"
 say = "The end."
 "#;
 
-const EXERCISE: &str = r#"
+pub const EXERCISE: &str = r#"
 title = "For pairs"
 summary = "A goal."
 [cluster]
@@ -78,7 +78,7 @@ impl Shared {
         stream
     }
 
-    fn answer(&self, line: &str, host: &str, body: &str) -> String {
+    pub fn answer(&self, line: &str, host: &str, body: &str) -> String {
         let mut text = String::new();
         self.ask(line, host, body).read_to_string(&mut text).unwrap();
         text
@@ -108,7 +108,7 @@ impl Shared {
     }
 }
 
-fn output(env: &TestEnv, words: &[&str]) -> String {
+pub fn output(env: &TestEnv, words: &[&str]) -> String {
     let out = env.replab(words).output().unwrap();
     String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned()
 }
@@ -157,8 +157,9 @@ fn viewers_get_no_presenter_data() {
     shared.answer("POST /WORD/say", "127.0.0.1", vote);
     projector.until_text("1 vote so far");
     projector.keys("1");
-    projector.until_text("1 vote: 0 for choice 1, 1 for choice 2 ✔");
-    shared.sent_until("REASON-AFTERWARDS");
+    projector.until_text("1 vote: 0 for “Yes”, 1 for “No” ✔");
+    let sent = shared.sent_until("REASON-AFTERWARDS");
+    assert!(sent.find("REASON-AFTERWARDS") < sent.find("<meter"), "the result comes with the answer, and not before");
     output(&env, &["share", "off"]);
     projector.until_no("viewer");
     assert!(TcpStream::connect(shared.at).is_err());

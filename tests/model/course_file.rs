@@ -92,6 +92,7 @@ fn errors_in_a_course_file_have_a_position_and_a_next_step() {
     for (course, line, message) in [
         (one_part("", "'intr.toml'"), 5, "did you mean `intro.toml`?"),
         (one_part("", "'intro'"), 5, "with its extension: \"intro.toml\""),
+        (one_part("", ""), 5, "not an empty list"),
         (one_part("", "'99'"), 5, "no built-in lesson `99`"),
         (one_part("", "'intro.toml', 'more/Intro.toml'"), 5, "already has a lesson called `intro`"),
         (one_part("", "'more/index.toml'"), 5, "can't be called `index`"),

@@ -16,6 +16,7 @@ mod handbook;
 mod highlights;
 mod install_script;
 mod lesson;
+mod markdown;
 mod masters;
 mod page;
 mod psql_script;

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use color_eyre::eyre::{Result, bail};
 
 use crate::app::headless::RunMode;
+use crate::app::print::print;
 use crate::app::{LabSpec, NextScreen, open_and_run_lab, run_start_screen};
 use crate::cli::{GlobalOptions, UsageError, exit};
 use crate::scenario::{self, LoadError};
@@ -13,7 +14,8 @@ use crate::ui::class::Schedule;
 /// Duration of a lesson whose file doesn't specify one.
 const DEFAULT_MINUTES: u32 = 10;
 
-/// Opens the lessons one after another. `length` is the total time; without it, each lesson takes as long as its file says.
+/// Opens the lessons one after another, and prints the votes and the list of pairs at the end.
+/// `length` is the total time; without it, each lesson takes as long as its file says.
 pub async fn run(common: &GlobalOptions, lessons: &[String], length: Option<Duration>, headless: bool) -> Result<u8> {
     if common.record.is_some() {
         let why = "--record names one file, and a class has many labs: omit it, each lab is recorded anyway";
@@ -24,13 +26,30 @@ pub async fn run(common: &GlobalOptions, lessons: &[String], length: Option<Dura
     let lessons = if named.is_empty() { course.class } else { named };
     // Reject an unreadable lesson now rather than in the middle of the class.
     let load = |name: &str| scenario::load_with(name, scenario::Edition::default(), common.consent());
-    let minutes = |name: &String| Ok((name.clone(), load(name)?.minutes.unwrap_or(DEFAULT_MINUTES).into()));
-    let lessons = lessons.iter().map(minutes).collect::<Result<Vec<(String, u64)>, LoadError>>()?;
+    let files = lessons.iter().map(|name| load(name)).collect::<Result<Vec<_>, LoadError>>()?;
+    let minutes = files.iter().map(|file| u64::from(file.minutes.unwrap_or(DEFAULT_MINUTES)));
+    let lessons: Vec<(String, u64)> = lessons.into_iter().zip(minutes).collect();
     let mode = RunMode::from_args(common, headless);
+    mode.classroom.set_plan(files.iter().map(|file| file.script.file_stem().to_owned()).collect());
+    let played = play_lessons(common, &mode, &lessons, length).await;
+    if !mode.is_silent() {
+        // A terminal that was closed must not change the exit code.
+        drop(print(&mode.classroom.summary()));
+    }
+    played
+}
+
+/// `lessons` has each lesson's name and minutes.
+async fn play_lessons(
+    common: &GlobalOptions,
+    mode: &RunMode,
+    lessons: &[(String, u64)],
+    length: Option<Duration>,
+) -> Result<u8> {
     let started = Instant::now();
     let mut worst = exit::OK;
-    let schedules = Schedule::for_lessons(&lessons, length.map(|time| time.as_secs() / 60));
-    for (schedule, (name, _)) in schedules.into_iter().zip(&lessons) {
+    let schedules = Schedule::for_lessons(lessons, length.map(|time| time.as_secs() / 60));
+    for (schedule, (name, _)) in schedules.into_iter().zip(lessons) {
         let before_us = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
         let mode = RunMode { class: Some(Schedule { before_us, ..schedule }), ..mode.clone() };
         let (code, after) = open_and_run_lab(common, LabSpec::lesson(common, name)?, &mode).await?;

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::app::print::print;
 use crate::cli::{GlobalOptions, UsageError, exit};
-use crate::model::escape_control_chars;
+use crate::model::basics::text::{escape_control_chars, quote_shell_word};
 use crate::scenario::course::{is_course_file, lesson_files_in};
 
 const LESSON: &str = include_str!("../../../assets/new-lesson.toml");
@@ -23,9 +23,9 @@ pub fn run(common: &GlobalOptions, file: &Path) -> Result<u8> {
     }
     let dir = file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let (text, next) = if is_course_file(file) {
-        (course_text(dir)?, format!("replab --course {}", escape_control_chars(&dir.display().to_string())))
+        (course_text(dir)?, format!("replab --course {}", argument(dir)))
     } else {
-        (LESSON.to_owned(), format!("replab play {name}"))
+        (LESSON.to_owned(), format!("replab play {}", argument(file)))
     };
     fs::create_dir_all(dir).map_err(|why| UsageError(format!("can't create the folder of {name}: {why}")))?;
     write_new_file(file, &text).map_err(|why| match why.kind() {
@@ -38,13 +38,17 @@ pub fn run(common: &GlobalOptions, file: &Path) -> Result<u8> {
     Ok(exit::OK)
 }
 
+fn argument(path: &Path) -> String {
+    escape_control_chars(&quote_shell_word(&path.display().to_string()))
+}
+
 /// A course with the lessons that its folder has.
 fn course_text(dir: &Path) -> Result<String, UsageError> {
     // TOML reads a JSON string as the same text.
     let lessons: String = lesson_files_in(dir).iter().map(|name| format!("    {},\n", json!(name))).collect();
     if lessons.is_empty() {
         let lesson = dir.join("01-first.toml");
-        return Err(UsageError(format!("a course needs a lesson first: replab new {}", lesson.display())));
+        return Err(UsageError(format!("a course needs a lesson first: replab new {}", argument(&lesson))));
     }
     Ok(format!("{COURSE}lessons = [\n{lessons}]\n"))
 }

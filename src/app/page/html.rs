@@ -2,9 +2,11 @@
 
 use crate::app::page::capture::PausePoint;
 use crate::app::page::{Host, describe_next_shipped_lesson};
+use crate::model::basics::text::count_with_noun;
 use crate::model::lessons::script::{QuizQuestion, Script, Step};
 use crate::report::markup::{Markup, text_direction};
 use crate::scenario::course::Language;
+use crate::ui::class::Poll;
 use crate::ui::lesson::words::{ExecutedSql, LessonText};
 
 pub(in crate::app) const STYLE: &str = include_str!("style.css");
@@ -140,6 +142,19 @@ pub(in crate::app) fn text(step: usize, words: &LessonText) -> Markup {
         write_executed_sql(&mut page, one);
     }
     page
+}
+
+/// The result of a vote. It gives the answer away.
+pub(in crate::app) fn write_poll(page: &mut Markup, poll: &Poll) {
+    let total = poll.total();
+    page.open("table", &[("class", &"votes")]).open("tr", &[]);
+    page.text_element("th", &[("colspan", &3), ("dir", &"ltr")], &count_with_noun(total as u64, "vote")).close();
+    for (text, votes, is_right) in poll.choices() {
+        page.open("tr", &[]).text_element("td", &[("class", &"end")], &votes.to_string());
+        page.open("td", &[]).text_element("meter", &[("value", &votes), ("max", &total)], "").close();
+        page.open("td", &[]).inline_markdown(text).text(if is_right { " ✔" } else { "" }).close().close();
+    }
+    page.close();
 }
 
 /// Each stays folded until the reader asks for it.

@@ -5,8 +5,11 @@
   const animation = { frames: [], stops: [], marks: [], metrics: [] };
   // A random ID: it allows changing a vote without identifying the voter.
   let viewerId = crypto.getRandomValues(new Uint32Array(1))[0];
+  let storage = {};
+  const votesKey = () => `votes${base}/${animation.number}`;
   try {
     viewerId = Number((sessionStorage.who ??= viewerId));
+    storage = sessionStorage;
   } catch {
     // Without storage, a reloaded page counts as a new viewer.
   }
@@ -27,7 +30,13 @@
   };
   let step = 0;
   const live = {
-    answered: (step, choice) => send({ vote: { step, choice } }),
+    // This viewer's votes in the present lab, kept for a reload.
+    answers: [],
+    answered: (step, choice) => {
+      send({ vote: { step, choice } });
+      live.answers.push([step, choice]);
+      storage[votesKey()] = JSON.stringify(live.answers);
+    },
     moved: (frame, text) => {
       [isNow, step] = [frame === animation.frames.length - 1, Number(text?.dataset.step ?? 0)];
       const [metrics = [], losses = []] = animation.metrics[frame] ?? [];
@@ -51,6 +60,8 @@
     if (event.lab && !playback) {
       Object.assign(animation, event.lab);
       document.querySelector("h1").textContent = animation.title;
+      document.querySelector("h1").dir = "auto";
+      live.answers = JSON.parse(storage[votesKey()] ?? "[]");
       playback = player(animation, live);
       send({ stuck: null });
     }

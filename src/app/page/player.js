@@ -10,7 +10,7 @@ const player = (animation, live) => {
 
   let [frame, text, speed] = [0, -1, 2];
   let [playing, atStop, since] = [false, false, 0];
-  const answers = new Map();
+  const answers = new Map(live?.answers);
 
   const clock = (at) => {
     const seconds = Math.floor((at * animation.ms) / 1000);

@@ -5,7 +5,7 @@
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::events::EventFeed;
+use super::server::ShareServer;
 use crate::app::page::{SHADES, SIZE, html};
 use crate::app::playhead::export_view;
 use crate::model::commands::ShellCommand;
@@ -14,6 +14,7 @@ use crate::model::{Lab, Stamp};
 use crate::pg::secret::Secret;
 use crate::recording::keyframes::Mark;
 use crate::ui::animation::Animation;
+use crate::ui::class::ClassStatus;
 use crate::ui::lesson::words::current_lesson_text;
 use crate::ui::view::Medium;
 use crate::ui::{self, View};
@@ -78,7 +79,8 @@ impl Broadcast {
     }
 
     /// Adds the next event, if one is due.
-    pub(super) fn send_event_if_due(&mut self, lab: &Lab, marks: &[Mark], secrets: &[&Secret], events: &EventFeed) {
+    pub(super) fn send_event_if_due(&mut self, lab: &Lab, marks: &[Mark], secrets: &[&Secret], server: &ShareServer) {
+        let events = &server.site.events;
         let is_new = self.sent.lab != lab.shared.lab;
         let frame_number = |at: Stamp| at.0 / 1_000 / FRAME_MS;
         if !is_new && frame_number(lab.shared.now) == frame_number(self.sent.at) {
@@ -98,7 +100,7 @@ impl Broadcast {
         let is_secret = |text: &str| may_reveal_password(text, secrets) || ShellCommand::is_shown_in(text);
         let lab = lab.redacted(is_secret);
         self.add_frame(&lab, &mut event);
-        self.add_lesson_text(&lab, &mut event);
+        self.add_lesson_text(&lab, &server.class_status(), &mut event);
         // A lesson's own actions are not sent as marks: they could reveal an incident's cause.
         let new = marks.iter().skip(std::mem::replace(&mut self.sent.marks, marks.len()));
         let public = new.filter(|mark| (mark.is_chapter || lab.shared.script.is_none()) && !is_secret(&mark.text));
@@ -117,7 +119,7 @@ impl Broadcast {
         }
     }
 
-    fn add_lesson_text(&mut self, lab: &Lab, event: &mut BroadcastEvent<'_>) {
+    fn add_lesson_text(&mut self, lab: &Lab, class: &ClassStatus, event: &mut BroadcastEvent<'_>) {
         let script = lab.shared.script.as_ref().filter(|script| !script.is_fast_forwarding());
         let Some((step, mut words)) = script.and_then(Script::displayed_text_index).zip(current_lesson_text(lab))
         else {
@@ -125,7 +127,11 @@ impl Broadcast {
         };
         event.asks = script.filter(|script| script.is_awaiting_answer()).map(|script| script.at);
         (event.metrics, event.losses) = (std::mem::take(&mut words.metrics), std::mem::take(&mut words.losses));
-        let text = Some(html::text(step, &words).finish());
+        let mut article = html::text(step, &words);
+        if let Some((poll, true)) = script.and_then(|script| class.current_poll(script)) {
+            html::write_poll(&mut article, &poll);
+        }
+        let text = Some(article.finish());
         if self.sent.text != text {
             self.sent.text.clone_from(&text);
             event.text = text;

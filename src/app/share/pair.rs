@@ -1,5 +1,6 @@
 //! `--join`: a pair reports its exercise progress and commands to the teacher's list. No names and no SQL text are sent.
 
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,43 +13,66 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::audience::{AudienceMessage, Feedback};
+use super::audience::{AudienceMessage, Feedback, PairReply};
+use super::identity::PairIdentity;
 use crate::model::commands::Command;
-use crate::model::lessons::script::{Step, StepKind};
+use crate::model::lessons::script::{Script, Step, StepKind};
 use crate::model::{Lab, escape_control_chars};
+use crate::scenario::course::{BUILT_IN, Course};
 use crate::ui::class::PairProgress;
+use crate::ui::next_lesson::NextLesson;
 
 /// A pair reports on each change, and at least this often. Also the request timeout.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// How many recent commands are reported as the pair's solution.
 const MAX_COMMANDS: usize = 12;
+/// The size limit of the teacher's response, in bytes.
+const MAX_REPLY_LEN: usize = 32 << 10;
 
 #[derive(Debug)]
 pub(super) struct PairReporter {
     pair: watch::Sender<PairProgress>,
-    /// Its number in the list; None while the teacher's lab doesn't answer.
-    number: watch::Receiver<Option<usize>>,
+    /// The teacher's last reply, and whether the last report got it.
+    reply: watch::Receiver<(PairReply, bool)>,
     /// The lab that it plays in.
     lab: String,
     has_task: bool,
+    _identity: PairIdentity,
     _sending: AbortOnDropHandle<()>,
 }
 
 impl PairReporter {
     /// Joins the list at `HOST:PORT/WORD`. The error says why not.
     pub(super) async fn join(address: &str) -> Result<Self, String> {
-        let (address, id) = (address.trim_start_matches("http://").trim_end_matches('/').to_owned(), fastrand::u32(..));
+        let address = address.trim_start_matches("http://").trim_end_matches('/').to_owned();
+        let identity = PairIdentity::for_class(&address);
+        let id = identity.id;
         let first = send_progress_to_teacher(&address, id, PairProgress::default()).await;
         let first = first.map_err(|why| escape_control_chars(&format!("can't join {address}: {why}")))?;
-        let ((pair, mut changes), (answered, number)) =
-            (watch::channel(PairProgress::default()), watch::channel(Some(first)));
+        let ((pair, mut changes), (answered, reply)) =
+            (watch::channel(PairProgress::default()), watch::channel((first, true)));
         let sending = tokio::spawn(async move {
             while !matches!(timeout(REPORT_INTERVAL, changes.changed()).await, Ok(Err(_))) {
                 let pair = changes.borrow_and_update().clone();
-                answered.send_replace(send_progress_to_teacher(&address, id, pair).await.ok());
+                match send_progress_to_teacher(&address, id, pair).await {
+                    Ok(reply) => drop(answered.send_replace((reply, true))),
+                    Err(_) => answered.send_modify(|(_, is_connected)| *is_connected = false),
+                }
             }
         });
-        Ok(Self { pair, number, lab: String::new(), has_task: false, _sending: AbortOnDropHandle::new(sending) })
+        let sending = AbortOnDropHandle::new(sending);
+        Ok(Self { pair, reply, lab: String::new(), has_task: false, _identity: identity, _sending: sending })
+    }
+
+    /// The lesson after this one in the teacher's plan; the one on the projector if this one isn't in the plan. None without a plan.
+    pub(super) fn planned_lesson_after(&self, script: &Script, course: &Course) -> Option<NextLesson> {
+        let PairReply { plan, current, .. } = self.reply.borrow().0.clone();
+        let next = match plan.iter().position(|name| name == script.file_stem()) {
+            Some(at) => plan.get(at + 1),
+            None => Some(plan.iter().find(|name| **name == current)?),
+        };
+        let last = || NextLesson::Missing("this was the last lesson of the class".to_owned());
+        Some(next.map_or_else(last, |name| find_planned_lesson(name, script, course)))
     }
 
     pub(super) fn sync_lesson_progress(&mut self, lab: &Lab) {
@@ -93,29 +117,42 @@ impl PairReporter {
 
     /// A few words for the pair's own screen.
     pub(super) fn status_text(&self) -> String {
-        match (*self.number.borrow(), self.pair.borrow().is_stuck) {
-            (None, _) => "no teacher".to_owned(),
-            (Some(number), true) => format!("pair {number} is stuck"),
-            (Some(number), false) => format!("pair {number} (u: stuck)"),
+        let (PairReply { number, .. }, is_connected) = &*self.reply.borrow();
+        match (*is_connected, self.pair.borrow().is_stuck) {
+            (false, _) => "no teacher".to_owned(),
+            (true, true) => format!("pair {number} is stuck"),
+            (true, false) => format!("pair {number} (u: stuck)"),
         }
     }
 }
 
-/// Returns the pair's number in the list.
-async fn send_progress_to_teacher(address: &str, id: u32, pair: PairProgress) -> Result<usize> {
+/// Finds the teacher's lesson on this machine: in the pair's course, next to its present lesson, or among the built-in ones.
+/// The name comes from the network, so it is never taken as a path.
+fn find_planned_lesson(name: &str, present: &Script, course: &Course) -> NextLesson {
+    let in_course = |course: &Course| Some(course.lessons.iter().find(|lesson| lesson.name == name)?.source.clone());
+    let file = Path::new(&present.name).with_file_name(format!("{name}.toml"));
+    let next_to_present = || (!name.contains('/') && file.is_file()).then(|| file.display().to_string());
+    let found = in_course(course).or_else(next_to_present).or_else(|| in_course(&BUILT_IN));
+    let missing = || format!("the class continues with {name:.80}.toml: copy it next to this lesson's file");
+    found.map_or_else(|| NextLesson::Missing(escape_control_chars(&missing())), NextLesson::Named)
+}
+
+async fn send_progress_to_teacher(address: &str, id: u32, pair: PairProgress) -> Result<PairReply> {
     let (host, code) =
         address.split_once('/').ok_or_else(|| eyre!("write it as the projector shows it, HOST:PORT/WORD"))?;
-    let body =
-        Full::<Bytes>::from(serde_json::to_vec(&AudienceMessage { sender: id, feedback: Feedback::Pair(pair) })?);
+    let message = AudienceMessage { sender: id, feedback: Feedback::Pair(pair), wants_plan: true };
+    let body = Full::<Bytes>::from(serde_json::to_vec(&message)?);
     let request = Request::post(format!("/{code}/say")).header(header::HOST, host).body(body)?;
     let exchange = async {
         let stream = TokioIo::new(TcpStream::connect(host).await?);
         let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
         let _driving = AbortOnDropHandle::new(tokio::spawn(connection));
-        let answer = Limited::new(sender.send_request(request).await?.into_body(), 200).collect().await;
+        let answer = Limited::new(sender.send_request(request).await?.into_body(), MAX_REPLY_LEN).collect().await;
         let answer = answer.map_err(|_| eyre!("the server at that address is not replab"))?.to_bytes();
         let answer = String::from_utf8_lossy(&answer);
-        answer.parse().map_err(|_| eyre!("{answer}"))
+        // An older teacher sends only the number.
+        let only_number = || answer.parse().ok().map(|number| PairReply { number, ..PairReply::default() });
+        serde_json::from_str(&answer).ok().or_else(only_number).ok_or_else(|| eyre!("{answer:.200}"))
     };
     timeout(REPORT_INTERVAL, exchange)
         .await

@@ -58,7 +58,7 @@ pub(super) struct ShareServer {
 #[derive(Debug)]
 pub(super) struct Site {
     pub events: EventFeed,
-    pub audience: Mutex<Audience>,
+    audience: Arc<Mutex<Audience>>,
     /// The only host name that is served, to prevent DNS rebinding.
     host: String,
     access_code: String,
@@ -68,7 +68,7 @@ pub(super) struct Site {
 
 impl ShareServer {
     /// Listens at `HOST` or `HOST:DEFAULT_PORT`. The error says why not, and what would work.
-    pub(super) fn start(address: &str) -> Result<Self, String> {
+    pub(super) fn start(address: &str, audience: Arc<Mutex<Audience>>) -> Result<Self, String> {
         let refused =
             |why: &str| format!("can't share at {address}: {why}. This machine's address is {}", default_route_ip());
         let (host, port) = host_and_port(address).ok_or_else(|| refused("expected HOST or HOST:PORT"))?;
@@ -88,7 +88,7 @@ impl ShareServer {
         };
         let listener = listener.map_err(failed)?;
         let (at, access_code) = (listener.local_addr().map_err(failed)?, random_access_code().map_err(failed)?);
-        let (events, audience, guesses) = Default::default();
+        let (events, guesses) = Default::default();
         let site = Arc::new(Site { events, audience, host, access_code, page: html::live().into(), guesses });
         let accepting = AbortOnDropHandle::new(tokio::spawn(accept_connections(listener, Arc::clone(&site))));
         Ok(Self { site, at, _accepting: accepting })
@@ -244,7 +244,7 @@ mod tests {
 
     #[tokio::test]
     async fn stalled_viewer_is_dropped() {
-        let server = ShareServer::start("127.0.0.1:0").unwrap();
+        let server = ShareServer::start("127.0.0.1:0", Arc::default()).unwrap();
         (0..200).for_each(|_| server.site.events.push_event(&"x".repeat(50_000), false));
         let mut viewer = TcpStream::connect(server.at).await.unwrap();
         let request = format!("GET /{}/events/0 HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n", server.site.access_code);
@@ -258,7 +258,7 @@ mod tests {
 
     #[tokio::test]
     async fn access_code_guesses_are_rate_limited() {
-        let server = ShareServer::start("127.0.0.1:0").unwrap();
+        let server = ShareServer::start("127.0.0.1:0", Arc::default()).unwrap();
         let status = |code: &str, from: u8| {
             server.site.refuse_if_bad_access_code(code, [127, 0, 0, from].into()).map(|r| r.status().as_u16())
         };
@@ -270,7 +270,7 @@ mod tests {
 
     #[tokio::test]
     async fn unusable_address_is_rejected_with_cause() {
-        let server = ShareServer::start("127.0.0.1:0").unwrap();
+        let server = ShareServer::start("127.0.0.1:0", Arc::default()).unwrap();
         let taken = server.at.to_string();
         for (address, cause) in [
             ("0.0.0.0", "every network"),
@@ -279,7 +279,7 @@ mod tests {
             ("http://127.0.0.1/", "expected HOST"),
             (&taken, "is in use"),
         ] {
-            let why = ShareServer::start(address).unwrap_err();
+            let why = ShareServer::start(address, Arc::default()).unwrap_err();
             assert!(why.contains(cause), "{why}");
         }
     }

@@ -30,6 +30,12 @@ pub fn capitalize(text: &str) -> String {
     letters.next().map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())
 }
 
+/// A path as an argument of a command that the user may copy into a shell. It is quoted only if necessary.
+pub fn quote_shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|c| c.is_alphanumeric() || "-._/".contains(c));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
 /// [`escape_control_chars`] of each line.
 pub fn escape_each_line(text: &str) -> Vec<String> {
     text.lines().map(escape_control_chars).collect()

@@ -71,9 +71,6 @@ fn read_parts(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&Pa
         if !titles.insert(part.clone()) && !part.is_empty() {
             reader.error(table.value_span("title").unwrap_or(0..0), "another part has this title");
         }
-        if table.has("lessons") && table.texts("lessons").is_empty() {
-            reader.warning(table.heading.clone(), "this part has no lessons, and isn't shown");
-        }
         for SpannedText { text: entry, span } in table.texts("lessons") {
             count += 1;
             if count > LESSONS_MAX {

@@ -204,7 +204,7 @@ pub fn leave_or_resume_lesson(model: Model, view: &mut View) -> KeyResult<Option
 
 pub fn next_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     let script = running_lesson(model)?;
-    if !script.is_over() && view.class.is_none() {
+    if !script.is_over() && view.class.is_none() && view.pair.is_none() {
         return Err("the lesson is not over yet; C shows what comes".to_owned());
     }
     let next = view.next_lesson_name(script)?;

@@ -1,7 +1,7 @@
 //! The first page of a course: the core path, and the lessons by part.
 
 use crate::app::page::html;
-use crate::model::basics::text::capitalize;
+use crate::model::basics::text::{capitalize, quote_shell_word};
 use crate::report::markup::{Markup, text_direction};
 use crate::scenario::Scenario;
 use crate::scenario::course::{Course, CourseLesson};
@@ -36,9 +36,9 @@ impl IndexEntry<'_> {
             (Some(lesson), Some(dir)) => {
                 let folder = dir.canonicalize().unwrap_or_default();
                 let folder = folder.file_name().and_then(|name| name.to_str()).unwrap_or("FOLDER");
-                format!("{:02} --course {}", lesson.number, shell_word(folder))
+                format!("{:02} --course {}", lesson.number, quote_shell_word(folder))
             }
-            (None, _) => shell_word(&format!("{}.toml", script.file_stem())),
+            (None, _) => quote_shell_word(&format!("{}.toml", script.file_stem())),
         };
         page.text("Play it on real servers: ").text_element("code", &[], &format!("replab play {arguments}"));
     }
@@ -62,12 +62,6 @@ pub(super) fn relative_url(file_name: &str) -> String {
         _ => format!("%{byte:02X}"),
     };
     format!("./{}", file_name.bytes().map(encode).collect::<String>())
-}
-
-/// A text as one argument of a shell command.
-fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|c| c.is_alphanumeric() || "-._".contains(c));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 pub(super) fn render(course: &Course, entries: &[IndexEntry<'_>]) -> String {

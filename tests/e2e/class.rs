@@ -1,0 +1,82 @@
+//! A class with pairs: the teacher's plan, the list across lessons and restarts, and the summary at the end.
+
+use crate::e2e::pty::leave;
+use crate::e2e::share::{EXERCISE, LESSON, Shared, lesson, output};
+use crate::support::env::{Backend, TestEnv};
+use crate::support::terminal::Terminal;
+
+fn solve(env: &TestEnv, pair: &mut Terminal, task: &str, command: &str) {
+    pair.until_text(task);
+    pair.until_text("Your turn");
+    output(env, &["do", command]);
+    pair.until_text("Finished");
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn pair_follows_the_plan_and_the_class_prints_its_votes_and_solutions() {
+    let (Some(env), Some(theirs)) = (TestEnv::on(Backend::Process), TestEnv::on(Backend::Process)) else { return };
+    let exercise =
+        |env: &TestEnv, name: &str| lesson(env, name, &EXERCISE.replace("Set a rule", &format!("Task {name}")));
+    let plan = [lesson(&env, "talk", LESSON), exercise(&env, "one"), exercise(&env, "two"), exercise(&env, "three")];
+    let words = ["class", &plan[0], &plan[1], &plan[2], &plan[3], "--share", "127.0.0.1:0"];
+    let mut projector = Terminal::start(&env, &words, (100, 30));
+    let shared = Shared::on(&mut projector);
+    projector.until_text("Space  continues");
+    projector.keys(" ");
+    projector.until_text("Do commits wait?");
+    shared.sent_until("Do commits wait?");
+    for (who, choice) in [(1, 0), (2, 1), (3, 1)] {
+        let vote = format!(r#"{{"who":{who},"says":{{"vote":{{"step":1,"choice":{choice}}}}}}}"#);
+        shared.answer("POST /WORD/say", "127.0.0.1", &vote);
+    }
+    projector.until_text("3 votes so far");
+    projector.keys("N");
+    projector.until_text("This lesson isn't over");
+    projector.keys("y");
+    projector.until_text("Task one");
+    let notes = Terminal::start(&env, &["notes"], (100, 30));
+
+    let address = format!("{}/{}", shared.at, shared.word);
+    let join = |file: &str| Terminal::start(&theirs, &["play", file, "--join", &address], (100, 30));
+    let first = exercise(&theirs, "one");
+    exercise(&theirs, "two");
+    let mut pair = join(&first);
+    solve(&theirs, &mut pair, "Task one", "sync any 1 (s1)");
+    notes.until_text("pair 1  one  ✔ goal reached by: sync any 1 (s1)");
+    pair.keys("N");
+    solve(&theirs, &mut pair, "Task two", "sync first 1 (s1)");
+    notes.until_text("pair 1  two  ✔ goal reached by: sync first 1 (s1)");
+    pair.keys("N");
+    pair.until_text("the class continues with three.toml");
+    leave(&theirs, &mut pair);
+
+    let pair = join(&first);
+    pair.until_text("Task one");
+    pair.until_text("pair 1");
+    notes.until_text("pair 1  one  at text 1");
+    // A second pair in the same account, while the first one runs.
+    let second = join(&first);
+    second.until_text("pair 2");
+    // An older version reads only its number.
+    let old = shared.answer("POST /WORD/say", "127.0.0.1", r#"{"who":7,"says":{"pair":{}}}"#);
+    assert!(old.ends_with("\r\n\r\n3"), "{old}");
+    second.until_text("Your turn");
+    for mut terminal in [second, pair] {
+        leave(&theirs, &mut terminal);
+    }
+
+    output(&env, &["share", "off"]);
+    leave(&env, &mut projector);
+    for line in [
+        "Votes in talk",
+        "  Do commits wait?",
+        "      1   Yes",
+        "      2 ✔ No",
+        "  pair 1  one  ✔ goal reached by: sync any 1 (s1)",
+        "  pair 1  two  ✔ goal reached by: sync first 1 (s1)",
+        "  pair 2  one  at text 1",
+    ] {
+        assert!(projector.text().contains(line), "{line}\n{}", projector.text());
+    }
+}
