@@ -1,5 +1,6 @@
 //! The reducer, driven by messages alone: the resulting state and effects.
 
+mod archive;
 mod by_hand;
 mod elections;
 mod faults;

@@ -20,6 +20,7 @@ mod matrix;
 #[path = "oracle/mod.rs"]
 mod oracle;
 
+mod archive;
 mod by_hand;
 mod data_loss;
 mod detection;

@@ -163,7 +163,7 @@ impl Model<'_> {
     }
 
     /// Whether the archive has later segments, but not the one that a standby needs next.
-    pub fn archive_has_passed(self, node: &Node) -> bool {
+    fn archive_has_passed(self, node: &Node) -> bool {
         let Some(sample) = &node.sample else { return false };
         let ranges = || self.archive.store.ranges().filter(|(first, _)| first.timeline >= sample.timeline);
         let has = |number: u64| ranges().any(|(first, last)| (first.number..=last.number).contains(&number));

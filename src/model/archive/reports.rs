@@ -115,8 +115,8 @@ fn report_holes(model: &mut ModelMut) {
     let known = std::mem::replace(&mut model.archive.reported.holes, holes.iter().map(|hole| hole.first).collect());
     for Hole { first, count } in holes.iter().filter(|hole| !known.contains(&hole.first)) {
         let text = format!(
-            "the archive has a hole: {} {} missing, from {first} on. A restore stops there without an error; a new base \
-             backup starts behind it",
+            "the archive has a hole: {} {} missing, from {first} on. A restore stops there without an error: take a new \
+             base backup",
             count_with_noun(*count, "segment"),
             singular_or_plural(*count, "is", "are")
         );
@@ -184,7 +184,7 @@ impl Model<'_> {
             })
         };
         let full = self.archive.is_full.then(|| "the archive is full".to_owned());
-        // A base backup behind a hole has made it harmless for the latest state.
+        // After a new base backup, a hole no longer stops a restore of the latest state.
         let stops_restore = || self.restorable().is_none_or(|restorable| restorable.ends_at_hole);
         let hole =
             (!self.archive.reported.holes.is_empty() && stops_restore()).then(|| "hole in the archive".to_owned());

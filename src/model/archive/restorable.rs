@@ -119,7 +119,7 @@ impl Restorable {
     /// "restorable up to 00:41; 37 acknowledged writes are newer".
     pub fn describe(&self) -> String {
         let until = self.until.map_or_else(|| Segment::start_of(self.end.number).to_string(), Stamp::format_elapsed);
-        let reach = if self.backup.is_some() { "restorable" } else { "no base backup; WAL is archived" };
+        let reach = if self.backup.is_some() { "restorable" } else { "no base backup yet, but archived" };
         let hole = if self.ends_at_hole { ", where the archive has a hole" } else { "" };
         let newer = match self.newer_writes {
             None => "how many acknowledged writes are newer is unknown".to_owned(),

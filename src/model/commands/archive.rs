@@ -204,7 +204,7 @@ impl CommandHandler for C {
     }
 
     fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
-        let reach = || model.restorable().map_or(String::new(), |restorable| format!(": {}", restorable.describe()));
+        let reach = || model.restorable().map_or(String::new(), |restorable| format!("; {}", restorable.describe()));
         match (self, ended.outcome) {
             (Self::Mode(mode), _) => describe_mode(model, *mode),
             (Self::Switch, OpOutput::Segment(segment, None)) => {

@@ -55,7 +55,20 @@ fn parse_lock_wait(row: &Row) -> Result<LockWait, tokio_postgres::Error> {
     })
 }
 
+/// The archiver is read first, so that role and position are as fresh as without one. Its mode is known from a session's first sample on.
 async fn take_sample(session: &ControlSession) -> Result<Sample, ControlError> {
+    let mode = || session.cache().loaded.as_ref().map(|(_, settings)| settings.archive_mode);
+    if mode().is_none() {
+        let sample = sample_without_archiver(session).await?;
+        if mode().is_none_or(|mode| mode.is_off()) {
+            return Ok(sample);
+        }
+    }
+    let archiver = archive::sample_archiver(session, mode().unwrap_or_default()).await?;
+    Ok(Sample { archiver, ..sample_without_archiver(session).await? })
+}
+
+async fn sample_without_archiver(session: &ControlSession) -> Result<Sample, ControlError> {
     let (identity, guessed, turn) = {
         let mut known = session.cache();
         let turn = known.samples;
@@ -121,7 +134,6 @@ async fn complete_sample(
         has_restore_command: settings.has_restore_command,
         is_restored: identity.restored_timeline.is_some_and(|start| !is_primary || sample.timeline > start),
     });
-    sample.archiver = archive::sample_archiver(session, settings.archive_mode).await?;
     Ok(sample)
 }
 
