@@ -5,8 +5,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::drive::handover::promotion;
-use crate::drive::{ActionResult, Context, Failure, Operation, Result, link, member, node, shell};
+use crate::drive::{ActionResult, Context, Failure, Operation, Result, archive, link, member, node, shell};
 use crate::model::basics::text::format_bytes;
+use crate::model::commands::ArchiveAction;
 use crate::model::lab::messages::OpOutput;
 use crate::model::nodes::sample::{NodeObservation, Role};
 use crate::model::restore::plan::{RestoreAction, RestorePlan};
@@ -49,13 +50,17 @@ pub async fn execute(op: &Operation<impl Runtime>, action: &RestoreAction) -> Ac
             op.steps.record_note(format!("{node}: the rows of replab.writes, compared with the ledger"));
             RestoreOutput::Counted(read_copy(&op.lab, node, started).await?)
         }
-        RestoreAction::Promote { node, resets_lock_timeout } => {
+        RestoreAction::Promote { node, resets_lock_timeout, archives } => {
             promotion::promote_manually(op, node).await?;
             if *resets_lock_timeout {
                 op.steps.record_setting_change(node, restore::LOCK_TIMEOUT, None);
                 op.lab.control_connection(node)?.with_long_timeout().alter_system(restore::LOCK_TIMEOUT, None).await?;
             }
-            RestoreOutput::Counted(read_copy(&op.lab, node, started).await?)
+            let reading = read_copy(&op.lab, node, started).await?;
+            if *archives {
+                archive_first_segment(op, node).await?;
+            }
+            RestoreOutput::Counted(reading)
         }
     };
     Ok(OpOutput::Restore(Box::new(output)))
@@ -76,7 +81,10 @@ async fn take_backup(
     let printed = shell::run_own_script(&op.lab, source, &restore::backup_script(name), &[], TIMEOUT).await?;
     let contents = restore::parse_backup_output(&printed);
     let contents = contents.ok_or_else(|| Failure("pg_basebackup did not report its WAL positions".to_owned()))?;
-    Ok(BackupContents { xmin: control.query_value(sql::XMIN).await?, ..contents })
+    let xmin = control.query_value(sql::XMIN).await?;
+    // The next backup must know the store's size. If this fails, the periodic listing catches up.
+    drop(archive::store::refresh(&op.lab).await);
+    Ok(BackupContents { xmin, ..contents })
 }
 
 async fn restore_node(op: &Operation<impl Runtime>, plan: &RestorePlan, started: Instant) -> Result<RestoreOutput> {
@@ -85,7 +93,7 @@ async fn restore_node(op: &Operation<impl Runtime>, plan: &RestorePlan, started:
     lab.runtime.create(name, DataOrigin::Empty, &[conf::passfile(&lab.passwords.replication)]).await?;
     let (backup, target) = resolve_target(op, plan).await?;
     let lines = restore::recovery_settings(plan, &target, &lab.runtime.store_path());
-    let settings = format!("{}\n{}", restore::RECOVERY_DEFAULTS, lines.join("\n"));
+    let settings = format!("{}\n{} = off\n{}", restore::RECOVERY_DEFAULTS, restore::FSYNC, lines.join("\n"));
     record_command(op, name, &restore::copy_command(&backup));
     for (path, lines) in [(conf::AUTO_CONF, lines), ("recovery.signal", Vec::new())] {
         op.steps.push(ExactStep::File { node: name.clone(), path: path.to_owned(), lines });
@@ -100,7 +108,12 @@ async fn restore_node(op: &Operation<impl Runtime>, plan: &RestorePlan, started:
         }
         _ = node::wait_for_exit(lab, name) => return Err(Failure("the server ended during recovery".to_owned())),
     }
+    op.steps.record_note("(to save time, the lab turns fsync off until here; don't do that on a real server)");
+    control.with_long_timeout().alter_system(restore::FSYNC, None).await?;
     let reading = read_copy(lab, name, started).await?;
+    if plan.request.archives && target == Target::Latest {
+        archive_first_segment(op, name).await?;
+    }
     member::spawn_sampler(lab, name);
     link::point_relays_at_node(lab, name).await?;
     link::clients::update_client_relays(op).await?;
@@ -128,6 +141,11 @@ async fn resolve_target(op: &Operation<impl Runtime>, plan: &RestorePlan) -> Res
         ))
     })?;
     Ok((backup.clone(), target))
+}
+
+/// Until the archive has a segment of the new timeline, recovery falls back to those of its parent, and the copy would mislead no restore.
+async fn archive_first_segment(op: &Operation<impl Runtime>, node: &NodeName) -> Result<()> {
+    archive::run_archive_action(op, &ArchiveAction::Switch(node.clone())).await.map(drop)
 }
 
 /// A server that ends meanwhile is not noticed here.

@@ -13,6 +13,10 @@ use crate::pg::sql::REPL_ROLE;
 /// While a restored server is paused, a query that waits for a lock of replay would wait forever.
 pub const LOCK_TIMEOUT: &str = "lock_timeout";
 
+/// A server that starts from a backup first syncs each of its files. In a lab that takes longer than all other steps, so this is off until
+/// recovery has stopped.
+pub const FSYNC: &str = "fsync";
+
 /// The command that takes a base backup into a directory.
 pub fn backup_command(directory: &str) -> String {
     format!("pg_basebackup -D {directory} -U {REPL_ROLE} --checkpoint=fast --no-sync --verbose -w")

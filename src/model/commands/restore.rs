@@ -268,7 +268,11 @@ fn describe_backup(model: Model, backup: &Backup) -> (Tone, String) {
 pub(super) fn promote_copy(model: Model, name: &NodeName) -> Action {
     let restore = model.node(name).and_then(|node| model.restore_of(node));
     let resets_lock_timeout = restore.is_some_and(|restore| !restore.by_hand);
-    Action::Restore(RestoreAction::Promote { node: name.clone(), resets_lock_timeout })
+    Action::Restore(RestoreAction::Promote {
+        node: name.clone(),
+        resets_lock_timeout,
+        archives: restore.is_some_and(|restore| restore.archives),
+    })
 }
 
 /// Records that promotion, and the writes that it has made readable.

@@ -25,6 +25,7 @@ pub enum RestoreAction {
     Promote {
         node: NodeName,
         resets_lock_timeout: bool,
+        archives: bool,
     },
 }
 
