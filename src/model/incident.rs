@@ -1,6 +1,7 @@
 //! What happened to a group over time: the data of the timeline. It is derived from the other messages, and its size is bounded.
 //!
-//! `lanes` has the states of nodes and clients, `acks` the time of each acknowledgement, and `diagram` puts an incident on an axis.
+//! `lanes` has the states of nodes and clients, `acks` the time of each acknowledgement, `archive` the lanes of the WAL archive, and `diagram`
+//! puts an incident on an axis.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +12,7 @@ use acks::{AckLog, AckPeriod};
 use lanes::{Lane, LaneOwner, LaneState, SpanDetail};
 
 pub mod acks;
+pub mod archive;
 pub mod diagram;
 pub mod lanes;
 

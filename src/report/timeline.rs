@@ -1,6 +1,7 @@
 //! The timeline of each incident as SVG: the diagram of the screen, with a column for each pixel.
 
 use crate::model::Model;
+use crate::model::incident::archive::{self, ArchiveLanes};
 use crate::model::incident::diagram::{BracketKind, Diagram, LaneRow, PlacedBracket};
 use crate::model::incident::lanes::{LaneState, SpanDetail};
 use crate::report::chart::{LEFT, RIGHT, TICK_PIXELS, WIDTH, draw_time_axis};
@@ -20,16 +21,24 @@ const MAX_BRACKET_ROWS: usize = 6;
 /// Writes nothing if nothing has happened to the group.
 pub(super) fn write_incidents(page: &mut Markup, model: Model) {
     let (log, count) = (&model.group.incidents, model.incidents.incidents.len());
-    if count == 0 {
+    let mut lanes = ArchiveLanes::new(model, log);
+    if count == 0 && lanes.period.is_none() {
         return;
     }
     let group_suffix = model.group_name.as_ref().map_or(String::new(), |group| format!(": group {group}"));
     page.text_element("h2", &[], &format!("Timeline{group_suffix}"));
+    let columns = (RIGHT - LEFT) as usize;
+    if lanes.period.is_some() {
+        let diagram = log.diagram_with_archive(&lanes, log.incident_at(model.shared.now), None, columns, TICK_PIXELS);
+        let reach = archive::describe_reach(model, usize::MAX).map_or(String::new(), |text| format!(": {text}"));
+        draw(page, &diagram, &format!("Backups and the archive{reach}"));
+        lanes.period = None;
+    }
     if count > MAX_INCIDENTS {
         page.text_element("p", &[], &format!("These are the last {MAX_INCIDENTS} incidents."));
     }
     for incident in &log.incidents[count.saturating_sub(MAX_INCIDENTS)..] {
-        let diagram = log.diagram(Some(incident), None, (RIGHT - LEFT) as usize, TICK_PIXELS);
+        let diagram = log.diagram_with_archive(&lanes, Some(incident), None, columns, TICK_PIXELS);
         draw(page, &diagram, &format!("The incident at {}", incident.from.format_elapsed()));
     }
 }
@@ -55,12 +64,22 @@ fn css_class(state: LaneState) -> &'static str {
     use LaneState as S;
     match state {
         S::Primary => "lane solid primary",
-        S::Standby => "lane standby",
+        S::Standby | S::Backup | S::Replayed => "lane standby",
         S::Acknowledged => "lane solid good",
-        S::Lost | S::OneSided => "lane solid bad",
-        S::SlowLink | S::CutOff | S::ReplayPaused | S::NoAnswer | S::Frozen | S::Blocked => "lane warn",
-        S::Diverged | S::Down | S::Failing => "lane bad",
-        S::Absent | S::Restored | S::Disconnected | S::Starting | S::Rejoining | S::Paused => "lane",
+        S::Archived => "lane solid standby",
+        S::Lost | S::OneSided | S::Missing => "lane solid bad",
+        S::SlowLink | S::CutOff | S::ReplayPaused | S::NoAnswer | S::Frozen | S::Blocked | S::ForeignTimeline => {
+            "lane warn"
+        }
+        S::Diverged | S::Down | S::Failing | S::Hole => "lane bad",
+        S::Absent
+        | S::Restored
+        | S::Disconnected
+        | S::Starting
+        | S::Rejoining
+        | S::Paused
+        | S::NotArchived
+        | S::LeftOut => "lane",
     }
 }
 
@@ -73,7 +92,13 @@ fn draw_lane(page: &mut Markup, row: &LaneRow, y: f64) {
         page.open("g", &[("class", &css_class(bar.span.state))]);
         let (from, label) = (bar.span.from.format_elapsed(), bar.label(usize::MAX).unwrap_or_default());
         page.text_element("title", &[], &format!("{}, from {from}: {label}", row.owner.name()));
-        page.empty_element("rect", &[("x", &x), ("y", &y), ("width", &width), ("height", &BAR)]);
+        if bar.span.state != LaneState::Backup {
+            page.empty_element("rect", &[("x", &x), ("y", &y), ("width", &width), ("height", &BAR)]);
+        }
+        // A backup and a recovery target are moments.
+        if matches!(bar.span.state, LaneState::Backup | LaneState::LeftOut) && !bar.is_clipped {
+            page.empty_element("path", &[("d", &format!("M{x} {y}v{BAR}"))]);
+        }
         let inside = bar.label(width.saturating_sub(6) / CHARACTER);
         if let Some(label) = &inside {
             page.text_element("text", &[("x", &(x + 4.0)), ("y", &baseline)], label);
@@ -101,7 +126,7 @@ fn draw_forks(page: &mut Markup, rows: &[LaneRow]) {
 
 fn draw_bracket(page: &mut Markup, placed: &PlacedBracket, y: f64) {
     let class = match placed.bracket.kind {
-        BracketKind::Loss | BracketKind::SplitBrain => "lane bracket bad",
+        BracketKind::Loss | BracketKind::SplitBrain | BracketKind::Hole => "lane bracket bad",
         BracketKind::Outage => "lane bracket warn",
         BracketKind::NoLoss => "lane bracket good",
         BracketKind::Fork => "lane",

@@ -6,6 +6,7 @@ use ratatui::style::Style;
 use ratatui::text::Line;
 
 use crate::model::Model;
+use crate::model::incident::archive::{self, ArchiveLanes};
 use crate::model::incident::diagram::{Bar, BracketKind, LaneRow, PlacedBracket};
 use crate::model::incident::lanes::{LaneOwner, LaneState, SpanDetail};
 use crate::ui::plot::{self, GUTTER, TICK_COLUMNS};
@@ -18,16 +19,23 @@ use crate::ui::{plain, prose};
 const BRACKET_ROWS: usize = 2;
 const MAX_BRACKET_ROWS: usize = 4;
 
+/// The lanes of the backups and the archive, and the line that says how far they restore.
+const ARCHIVE_ROWS: usize = 3;
+/// Beside those, brackets leave so many rows to nodes.
+const MIN_NODE_ROWS: usize = 3;
+
 /// Longer names of nodes are clipped.
 const MAX_NAME_WIDTH: usize = 14;
 
 /// The lines of the panel with its frame: the lanes, the brackets and the axis. With more lines, the lanes move apart.
 pub(super) fn needed_height(model: Model) -> u16 {
-    (model.nodes.len() + 1 + BRACKET_ROWS + 1 + 2) as u16
+    let archive = if model.has_archive() { ARCHIVE_ROWS } else { 0 };
+    (model.nodes.len() + 1 + archive + BRACKET_ROWS + 1 + 2) as u16
 }
 
 pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let (theme, now) = (&view.theme, model.shared.now);
+    let (frame, inner) = (plot::frame_around(inner), draw_reach(buf, inner, model, theme));
     let later = view.latest_incidents.get(model.number).filter(|log| view.past.is_some() && log.now >= now);
     let (log, cursor) = (later.unwrap_or(&model.group.incidents), later.map(|_| now));
     let longest = log.lanes.iter().map(|lane| lane.owner.name().len()).max().unwrap_or(0);
@@ -36,12 +44,16 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     if area.width < 2 || area.height < 2 {
         return;
     }
-    let diagram = log.diagram(log.incident_at(now), cursor, area.width.into(), TICK_COLUMNS);
+    let incident = log.incident_at(now);
+    let archive = ArchiveLanes::new(model, log).yielding_to(model, incident);
+    let diagram = log.diagram_with_archive(&archive, incident, cursor, area.width.into(), TICK_COLUMNS);
     if diagram.rows.is_empty() {
         return widgets::draw_placeholder(buf, inner, "No node has been observed yet.", theme);
     }
     let lines = usize::from(area.height) - 1;
-    let least = diagram.brackets.len().min(BRACKET_ROWS).min(lines / 3);
+    let nodes = diagram.rows.iter().filter(|row| matches!(row.owner, LaneOwner::Node(_))).count();
+    let reserved = if archive.lanes.is_empty() { 0 } else { diagram.rows.len() - nodes + nodes.min(MIN_NODE_ROWS) };
+    let least = diagram.brackets.len().min(BRACKET_ROWS).min(lines / 3).min(lines.saturating_sub(reserved));
     let rows = visible_rows(&diagram.rows, lines - least, view.scroll_offset(Panel::Timeline));
     let spacing = if lines >= rows.len() * 2 + BRACKET_ROWS { 2 } else { 1 };
     let lanes_height = (rows.len() - 1) * spacing + 1;
@@ -69,19 +81,39 @@ pub(super) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
     let more = (hidden > 0).then(|| format!("▼ {hidden} more"));
     let unchanged = diagram.unchanged_since.map(|at| format!("no change since {}", at.format_elapsed()));
     if let Some(note) = more.or(unchanged.filter(|_| cursor.is_none())) {
-        widgets::draw_top_corner_note(buf, plot::frame_around(inner), Line::styled(note, theme.dim));
+        widgets::draw_top_corner_note(buf, frame, Line::styled(note, theme.dim));
     }
 }
 
-/// At most so many rows, but one at least. If not all fit, standbys that nothing happened to come last; the clients always stay.
+/// Writes how far the archive restores into the last line, if the lab has one. Returns the lines above.
+fn draw_reach(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) -> Rect {
+    let width = usize::from(inner.width.saturating_sub(2));
+    let Some(text) = archive::describe_reach(model, width).filter(|_| inner.height > 3) else { return inner };
+    let style = match model.restorable() {
+        Some(found) if found.ends_at_hole => theme.bad,
+        Some(found) if found.backup.is_some() => theme.strong,
+        _ => theme.warn,
+    };
+    draw_text_at(buf, inner, inner.x + 1, inner.bottom() - 1, &prose::clip(&text, width), style);
+    Rect { height: inner.height - 1, ..inner }
+}
+
+/// At most so many rows, but one at least. If not all fit, standbys that nothing happened to come last; the newest restored copy comes first,
+/// and the lanes that aren't a node's always stay.
 fn visible_rows<'a>(rows: &'a [LaneRow<'a>], available: usize, scroll: usize) -> Vec<&'a LaneRow<'a>> {
     let (mut nodes, others): (Vec<_>, Vec<_>) = rows.iter().partition(|row| matches!(row.owner, LaneOwner::Node(_)));
     let room = available.saturating_sub(others.len());
     if nodes.len() > room {
         let has_been_primary = |row: &LaneRow| row.bars.iter().any(|bar| bar.span.state == LaneState::Primary);
-        nodes.sort_by_key(|row| (!has_been_primary(row), row.bars.iter().all(|bar| bar.span.state.is_healthy())));
+        let is_copy = |row: &LaneRow| row.bars.iter().any(|bar| bar.span.state == LaneState::Restored);
+        let newest_copy = rows.iter().rfind(|row| is_copy(row)).map(|row| row.owner);
+        nodes.sort_by_key(|row| {
+            let is_healthy = row.bars.iter().all(|bar| bar.span.state.is_healthy());
+            (Some(row.owner) != newest_copy, !has_been_primary(row), is_healthy)
+        });
         nodes.drain(..scroll.min(nodes.len() - room));
         nodes.truncate(room);
+        nodes.sort_by_key(|row| Some(row.owner) == newest_copy);
     }
     nodes.into_iter().chain(others).take(available.max(1)).collect()
 }
@@ -106,7 +138,14 @@ fn look(state: LaneState, theme: &Theme) -> (char, char, Style) {
         LaneState::Paused => ('·', '·', theme.dim),
         LaneState::Blocked => ('░', '░', theme.warn),
         LaneState::Failing => ('×', '×', theme.bad),
-        LaneState::Lost | LaneState::OneSided => ('▓', '▓', theme.bad),
+        LaneState::Lost | LaneState::OneSided | LaneState::Missing => ('▓', '▓', theme.bad),
+        LaneState::Backup => ('◆', ' ', theme.strong),
+        LaneState::Archived => ('█', '█', theme.info),
+        LaneState::Hole => ('╳', ' ', theme.bad),
+        LaneState::NotArchived => ('░', '░', theme.dim),
+        LaneState::ForeignTimeline => ('└', '▒', theme.warn),
+        LaneState::Replayed => ('◆', '═', theme.info),
+        LaneState::LeftOut => ('◀', '·', theme.strong),
     }
 }
 
@@ -119,7 +158,7 @@ fn draw_lane(buf: &mut Buffer, row: Rect, bars: &[Bar], theme: &Theme) {
         let background = style.fg.filter(|_| is_solid && theme.mode == ColourMode::Full);
         plot::fill_row(buf, x..x + width as u16, row.y, fill, background.map_or(style, |colour| style.bg(colour)));
         // Two bars of one colour would look like one.
-        let repeats = n > 0 && width > 1 && bars[n - 1].span.state == bar.span.state;
+        let repeats = n > 0 && width > 1 && fill != ' ' && bars[n - 1].span.state == bar.span.state;
         if repeats {
             let sign = if is_solid { "│" } else { "┼" };
             draw_label(buf, row, x, sign, if is_solid { style.reversed() } else { style }, theme);
@@ -191,7 +230,7 @@ fn draw_forks(buf: &mut Buffer, area: Rect, rows: &[&LaneRow], lane_y: &dyn Fn(u
 
 fn draw_bracket(buf: &mut Buffer, row: Rect, placed: &PlacedBracket, theme: &Theme) {
     let style = match placed.bracket.kind {
-        BracketKind::Loss | BracketKind::SplitBrain => theme.bad.bold(),
+        BracketKind::Loss | BracketKind::SplitBrain | BracketKind::Hole => theme.bad.bold(),
         BracketKind::Outage => theme.warn.bold(),
         BracketKind::NoLoss => theme.good.bold(),
         BracketKind::Fork => theme.dim,

@@ -1,5 +1,6 @@
 //! The timeline of an incident, its time axis, and the graphs.
 
+mod archive;
 mod properties;
 mod story;
 

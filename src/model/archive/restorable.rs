@@ -44,6 +44,8 @@ struct Position {
 #[serde(default)]
 pub struct SegmentStarts {
     by_number: BTreeMap<u64, SegmentStart>,
+    /// The segment of the first sample, and the time of that.
+    first: Option<(u64, Stamp)>,
     last: Option<Position>,
     /// Writes that another server than the primary acknowledged: no segment of this history has them.
     elsewhere: u64,
@@ -57,8 +59,16 @@ impl SegmentStarts {
         self.by_number.get(&number).copied()
     }
 
+    /// Each segment's number, and from when on the lab saw it being written; the oldest first.
+    pub fn times(&self) -> impl DoubleEndedIterator<Item = (u64, Stamp)> {
+        let next = self.by_number.keys().next();
+        let first = self.first.filter(|(number, _)| next.is_none_or(|next| *next == number + 1));
+        first.into_iter().chain(self.by_number.iter().map(|(number, start)| (*number, start.at)))
+    }
+
     /// `fork` is where the primary's timeline began.
     fn record(&mut self, now: Position, fork: Option<Lsn>, writes_here: bool) {
+        self.first.get_or_insert((Segment::number_at(now.wal), now.at));
         let Some(mut last) = self.last.replace(now) else { return };
         if last.history != now.history {
             last.wal = last.wal.min(fork.unwrap_or_default());

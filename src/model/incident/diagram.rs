@@ -5,6 +5,7 @@ use std::ops::Range;
 use crate::model::basics::text::{count_with_noun, format_micros, singular_or_plural};
 use crate::model::basics::time_axis::TimeAxis;
 use crate::model::failover::lineage::RejoinedBy;
+use crate::model::incident::archive::{self, ArchiveLanes};
 use crate::model::incident::lanes::{Lane, LaneOwner, LaneSpan, LaneState, SpanDetail};
 use crate::model::incident::{Incident, IncidentLog, Loss};
 use crate::model::{NodeName, Stamp};
@@ -44,6 +45,7 @@ pub struct LaneRow<'a> {
 pub enum BracketKind {
     Loss,
     SplitBrain,
+    Hole,
     Outage,
     /// A moment: `verify` found nothing lost by this promotion.
     NoLoss,
@@ -88,17 +90,34 @@ impl IncidentLog {
         columns: usize,
         min_tick_columns: usize,
     ) -> Diagram<'_> {
-        let wanted = incident.map_or_else(|| self.calm_period(cursor), |incident| self.period_around(incident));
+        static NO_ARCHIVE: ArchiveLanes = ArchiveLanes { lanes: Vec::new(), period: None };
+        self.diagram_with_archive(&NO_ARCHIVE, incident, cursor, columns, min_tick_columns)
+    }
+
+    /// The same with the archive's lanes, and in its period if it has one.
+    pub fn diagram_with_archive<'a>(
+        &'a self,
+        archive: &'a ArchiveLanes,
+        incident: Option<&Incident>,
+        cursor: Option<Stamp>,
+        columns: usize,
+        min_tick_columns: usize,
+    ) -> Diagram<'a> {
+        let own = || incident.map_or_else(|| self.calm_period(cursor), |incident| self.period_around(incident));
+        let wanted = archive.period.clone().unwrap_or_else(own);
         let (from, to) = cursor.map_or((wanted.start, wanted.end), |at| (wanted.start.min(at), wanted.end.max(at)));
         let axis = TimeAxis::covering(from, to, columns, min_tick_columns);
         let run = incident.map_or(Stamp(0)..self.now, |i| i.run_start..i.run_end.unwrap_or(self.now));
         // The current span may have begun a moment after `now`: see `Lane::enter`.
         let shown = axis.period().start.max(run.start)..axis.period().end.min(run.end.plus_ms(1));
         let row = |lane| self.row(lane, axis, &shown, run.end);
-        let rows: Vec<LaneRow> = self.lanes.iter().map(row).filter(|row| !row.bars.is_empty()).collect();
+        let logged = self.lanes.iter().map(|lane| archive.lanes.iter().find(|l| l.owner == lane.owner).unwrap_or(lane));
+        let added = archive.lanes.iter().filter(|lane| !matches!(lane.owner, LaneOwner::Node(_)));
+        let rows: Vec<LaneRow> = logged.chain(added).map(row).filter(|row| !row.bars.is_empty()).collect();
         let brackets = self.brackets(&rows, incident, axis, &shown);
         let is_last = |incident: &&Incident| self.incidents.last() == Some(incident) && incident.run_end.is_none();
-        let unchanged_since = incident.filter(is_last).filter(|_| self.now >= axis.period().end).map(|i| i.to);
+        let is_past = archive.period.is_none() && self.now >= axis.period().end;
+        let unchanged_since = incident.filter(is_last).filter(|_| is_past).map(|i| i.to);
         Diagram { axis, rows, brackets, unchanged_since }
     }
 
@@ -135,7 +154,7 @@ impl IncidentLog {
         Stamp(incident.from.0.saturating_sub(before))..Stamp(to.0.saturating_add(after))
     }
 
-    /// A span gets a column even if it is shorter, unless another short one has taken that.
+    /// A span gets a column even if it is shorter, unless another short one has taken that. A landmark then gets the next.
     fn row<'a>(&self, lane: &'a Lane, axis: TimeAxis, shown: &Range<Stamp>, end: Stamp) -> LaneRow<'a> {
         let first = lane.spans.partition_point(|span| span.from <= shown.start).saturating_sub(1);
         let mut pieces = Vec::new();
@@ -149,6 +168,7 @@ impl IncidentLog {
                 continue;
             }
             let start = axis.clamped_column(span.from.max(shown.start));
+            let start = if span.state.is_landmark() { start.max(free) } else { start };
             let columns = start.max(free)..axis.clamped_column(to).max(start + 1).min(axis.columns());
             if !columns.is_empty() {
                 free = columns.end;
@@ -208,6 +228,12 @@ impl IncidentLog {
                 let length = format_micros(outage.to.us_since(outage.from));
                 vec![format!("RTO {length} without writes"), format!("RTO {length}")]
             });
+        }
+        for bar in rows.iter().flat_map(|row| &row.bars) {
+            if let SpanDetail::Segments { first, count } = bar.span.detail {
+                let short = format!("hole: {}", count_with_noun(count, "segment"));
+                add(BracketKind::Hole, bar.span.from, bar.to, &|| vec![format!("{short} from {first}"), short.clone()]);
+            }
         }
         let mut primaries: Vec<(&str, &Bar)> = Vec::new();
         for row in rows {
@@ -298,6 +324,9 @@ impl Bar {
             (LaneState::Disconnected, _) => with_peer("disconnected", "from"),
             (LaneState::Diverged, _) => with_peer("diverged", "from"),
             (LaneState::ReplayPaused, _) => or("replay paused".to_owned(), &["paused"]),
+            (LaneState::Restored, SpanDetail::Writes(n)) => {
+                or(format!("restored, {n} missing"), &[&format!("{n} missing"), "restored"])
+            }
             (LaneState::Restored, _) => or("restored copy".to_owned(), &["restored"]),
             (LaneState::Starting, _) => vec!["starting".to_owned()],
             (LaneState::Rejoining, _) => or("rejoining".to_owned(), &["rejoin"]),
@@ -319,6 +348,17 @@ impl Bar {
                 let only = format!("only on {}", peer.as_ref().map_or("one side", NodeName::as_str));
                 or(format!("acknowledged, {only}"), &[&only, only.trim_start_matches("only ")])
             }
+            (
+                LaneState::Backup
+                | LaneState::Archived
+                | LaneState::Hole
+                | LaneState::NotArchived
+                | LaneState::ForeignTimeline
+                | LaneState::Replayed
+                | LaneState::LeftOut
+                | LaneState::Missing,
+                _,
+            ) => archive::labels(&self.span, self.is_clipped),
             (LaneState::Absent, _) => Vec::new(),
         }
     }

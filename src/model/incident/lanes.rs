@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::archive::segment::Segment;
 use crate::model::commands::{Command, CommandFacts};
 use crate::model::failover::lineage::RejoinedBy;
 use crate::model::nodes::sample::NodeState;
@@ -15,6 +16,9 @@ pub const MAX_SPANS: usize = 512;
 pub enum LaneOwner {
     Node(NodeName),
     Clients,
+    Backups,
+    /// One history in the archive.
+    Archive,
 }
 
 impl LaneOwner {
@@ -22,11 +26,13 @@ impl LaneOwner {
         match self {
             Self::Node(name) => name.as_str(),
             Self::Clients => "clients",
+            Self::Backups => "backups",
+            Self::Archive => "archive",
         }
     }
 }
 
-/// A state of a node (from `Primary` to `Down`) or of the clients (from `Acknowledged` on).
+/// A state of a node (from `Primary` to `Down`), of the clients (from `Acknowledged` to `OneSided`), or of backups and WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LaneState {
     /// It doesn't exist, or the lab is being reset.
@@ -58,6 +64,21 @@ pub enum LaneState {
     Lost,
     /// Acknowledged, and only on one side of a split brain.
     OneSided,
+    /// A base backup was finished; the span lasts until the next one.
+    Backup,
+    /// The WAL of that time is in the archive.
+    Archived,
+    /// It isn't, although later WAL is.
+    Hole,
+    NotArchived,
+    /// An archived timeline that isn't in the primary's history.
+    ForeignTimeline,
+    /// A restored copy has replayed the WAL of that time.
+    Replayed,
+    /// It came after the copy's target.
+    LeftOut,
+    /// The copy should have it, and doesn't.
+    Missing,
 }
 
 impl LaneState {
@@ -66,6 +87,11 @@ impl LaneState {
             self,
             Self::Absent | Self::Primary | Self::Standby | Self::Restored | Self::Acknowledged | Self::Paused
         )
+    }
+
+    /// Whether a diagram must show it, however short it is.
+    pub fn is_landmark(self) -> bool {
+        matches!(self, Self::Backup | Self::Hole | Self::NotArchived | Self::LeftOut | Self::Missing)
     }
 
     /// Whether the clients want to write and can't.
@@ -79,14 +105,18 @@ impl LaneState {
 pub enum SpanDetail {
     #[default]
     None,
-    /// The WAL timeline of a primary.
+    /// The WAL timeline of a primary, or of archived segments.
     Timeline(u32),
     /// The span began with a promotion: the new timeline, its parent, and where it forked.
     Fork { timeline: u32, parent: u32, lsn: Option<Lsn> },
     /// How a standby came back.
     Rejoined(RejoinedBy),
-    /// How many writes are lost or one-sided.
+    /// How many writes are lost, one-sided, left out or missing.
     Writes(u64),
+    /// The segments of a hole.
+    Segments { first: Segment, count: u64 },
+    /// Replay stopped at a recovery target, at this time.
+    Target(Stamp),
 }
 
 /// A state, from its start until the next span of its lane.
@@ -94,7 +124,7 @@ pub enum SpanDetail {
 pub struct LaneSpan {
     pub from: Stamp,
     pub state: LaneState,
-    /// A standby's upstream, the primary that a promoted node forked from, or the server that the clients write to.
+    /// A standby's upstream, the primary that a promoted node forked from, the server that the clients write to, or a backup.
     pub peer: Option<NodeName>,
     pub detail: SpanDetail,
 }
@@ -119,12 +149,17 @@ impl Lane {
         if self.state() == state && has_same_peer {
             return None;
         }
-        let from = last.map_or(from, |span| from.max(Stamp(span.from.0.saturating_add(1))));
+        Some(self.push(from, state, peer))
+    }
+
+    /// The same, also if nothing changes.
+    pub(super) fn push(&mut self, from: Stamp, state: LaneState, peer: Option<&NodeName>) -> Stamp {
+        let from = self.spans.last().map_or(from, |span| from.max(Stamp(span.from.0.saturating_add(1))));
         if self.spans.len() == MAX_SPANS {
             self.spans.remove(0);
         }
         self.spans.push(LaneSpan { from, state, peer: peer.cloned(), detail: SpanDetail::None });
-        Some(from)
+        from
     }
 
     /// Follows a node. Returns the start of a new span.

@@ -1,4 +1,4 @@
-//! A simulated cluster whose one client writes every 50 ms. A node's WAL position is a kilobyte for each write that it has.
+//! A simulated cluster whose one client writes every 50 ms. A node's WAL position grows by the same amount for each write that it has.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +13,8 @@ pub struct Story {
     pub lab: Lab,
     /// Whether a commit waits until a standby has it.
     pub is_synchronous: bool,
+    /// A kilobyte by default.
+    pub bytes_per_write: u64,
     /// The writes that each node has.
     rows: BTreeMap<NodeName, Vec<u64>>,
     timelines: BTreeMap<NodeName, u32>,
@@ -28,7 +30,16 @@ impl Story {
         lab.finish_startup();
         let rows = lab.model.groups[0].node_names().map(|node| (node.clone(), Vec::new())).collect();
         let timelines = BTreeMap::from([(name("p"), 1)]);
-        let mut story = Self { lab, is_synchronous: false, rows, timelines, sent: 0, waiting_since: None, commits: 0 };
+        let mut story = Self {
+            lab,
+            is_synchronous: false,
+            bytes_per_write: 1_024,
+            rows,
+            timelines,
+            sent: 0,
+            waiting_since: None,
+            commits: 0,
+        };
         story.sample_all();
         story
     }
@@ -38,7 +49,7 @@ impl Story {
     }
 
     fn nodes(&self) -> Vec<Node> {
-        self.lab.model.groups[0].nodes.clone()
+        self.lab.model.groups[0].members().cloned().collect()
     }
 
     fn streams(&self, node: &Node) -> bool {
@@ -98,7 +109,8 @@ impl Story {
     }
 
     fn sample_all(&mut self) {
-        let (nodes, wal) = (self.nodes(), |node: &Node| 1_024 * (1 + self.rows[&node.name].len() as u64));
+        let (nodes, wal) =
+            (self.nodes(), |node: &Node| self.bytes_per_write * (1 + self.rows[&node.name].len() as u64));
         let sample_of = |node: &Node| match self.timelines.get(&node.name) {
             Some(&timeline) => {
                 let listed = nodes.iter().filter(|other| other.follows(&node.name) && !other.is_down());
@@ -139,7 +151,8 @@ impl Story {
     }
 
     pub fn promote(&mut self, node: &str) -> &mut Self {
-        let (timeline, fork) = (self.timelines.len() as u32 + 1, 1_024 * (1 + self.rows[node].len() as u64));
+        let (timeline, fork) =
+            (self.timelines.len() as u32 + 1, self.bytes_per_write * (1 + self.rows[node].len() as u64));
         let output = OpOutput::Promoted { timeline, fork: Some(Lsn(fork)), names: String::new() };
         if self.command_with(&format!("promote {node}"), output) {
             self.timelines.insert(name(node), timeline);
