@@ -15,7 +15,8 @@ const COMMITS: &str = include_str!("../recipes/commits.sh");
 const STANDBYS: &str = include_str!("../recipes/standbys.sh");
 const NEWER: &str = include_str!("../recipes/newer.sh");
 const ONE_WAY: &str = include_str!("../recipes/one_way.sh");
-const STORIES: &[&str] = &[FAILOVER, SUBSCRIPTION, COMMITS, STANDBYS, NEWER, ONE_WAY];
+const MISSING_WAL: &str = include_str!("../recipes/missing_wal.sh");
+const STORIES: &[&str] = &[FAILOVER, SUBSCRIPTION, COMMITS, STANDBYS, NEWER, ONE_WAY, MISSING_WAL];
 
 /// Runs a story in this `sh`.
 fn tell(mut shell: Command, story: &str) {
@@ -65,6 +66,12 @@ fn commits_and_standbys_are_looked_after() {
 #[ignore = "long: the extended suite runs it"]
 fn changes_are_filtered_streamed_and_cut_over() {
     tell_here(ONE_WAY);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn wal_is_kept_archived_in_time_and_fetched() {
+    tell_here(MISSING_WAL);
 }
 
 /// The container only supplies the programs, and has no network.
