@@ -68,10 +68,18 @@ impl TeacherLesson {
             return Some("the cluster, its settings or its writer".to_owned());
         }
         let (mut ours, mut theirs) = (shared_steps(self.script_for(played)), shared_steps(&played.script));
+        let mut last_text = String::new();
         loop {
             match (ours.next().map(|(_, step)| step), theirs.next().map(|(_, step)| step)) {
                 (None, None) => return None,
-                (ours, theirs) if ours == theirs => {}
+                (Some(ours), Some(theirs)) if ours == theirs => {
+                    if ours.is_text() {
+                        last_text = ours.name;
+                    }
+                }
+                (Some(Step { kind: StepKind::Goal { .. }, .. }), _) => {
+                    return Some(format!("the goal or hints of \"{last_text}\""));
+                }
                 (ours, theirs) => return Some(format!("the step \"{}\"", clip_chars(&ours.or(theirs)?.name, 60))),
             }
         }

@@ -18,7 +18,9 @@ pub fn check_admission(model: Model, command: &Command) -> ValidationResult {
 
 /// Whether the lesson's task lets the learner run the command.
 pub fn check_task_allows(shared: &Shared, command: &Command) -> ValidationResult {
-    shared.script.as_ref().and_then(|script| script.why_task_refuses(command)).map_or(Ok(()), Err)
+    // In homework, leaving the lesson doesn't lift a task's restriction.
+    let homework = shared.suspended_script.as_ref().filter(|script| script.hand_in.is_some());
+    shared.script.as_ref().or(homework).and_then(|script| script.why_task_refuses(command)).map_or(Ok(()), Err)
 }
 
 /// What the user should know before confirming the command.

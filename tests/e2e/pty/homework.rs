@@ -29,8 +29,9 @@ fn answer(terminal: &mut Terminal, key: &str) {
     terminal.keys(" ");
     terminal.until_text("1 to 3");
     terminal.keys(key);
-    terminal
-        .until("the answer", |s| (s.contains("There is no timeout") && s.contains("Space  continues")).then_some(()));
+    terminal.until("the answer", |s| {
+        (s.contains("p has written each commit") && s.contains("Space  continues")).then_some(())
+    });
 }
 
 /// From the answer to the task, and through so many hints.

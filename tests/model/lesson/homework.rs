@@ -4,7 +4,7 @@ mod grading;
 
 use super::Lab;
 use replab::model::lab::messages::Playback;
-use replab::model::lessons::script::{Solver, Step};
+use replab::model::lessons::script::{HandIn, Solver, Step};
 use replab::report::learner::LearnerReport;
 use replab::report::{EXTENSIONS, Report};
 use replab::scenario::{self, Consent, Edition, SHIPPED, StudentCopy};
@@ -138,6 +138,16 @@ fn the_learners_commands_are_listed_and_a_headless_run_has_no_learner() {
     let commands: Vec<_> = lab.learner().commands.into_iter().map(|one| (one.command, one.refused)).collect();
     assert_eq!(commands, [("clients 2".to_owned(), false), ("kill nobody".to_owned(), true)]);
     assert!(!Report::from_lab(&Lab::of_file(LESSON, false).model).json().contains("\"learner\""));
+}
+
+#[test]
+fn leaving_homework_does_not_lift_a_tasks_restriction() {
+    let mut lab = Lab::of_file(&LESSON.replace("points = 3", "shell_only = true"), true);
+    let hand_in = HandIn { name: "A".into(), fingerprint: String::new() };
+    lab.model.shared.script.as_mut().unwrap().hand_in = Some(hand_in);
+    lab.keys(&[Playback::Answer(1), Playback::Next, Playback::Leave]);
+    lab.msg(super::Msg::Command("freeze s1".parse().unwrap(), super::CommandOrigin::User));
+    assert!(lab.learner().commands[0].refused && lab.actions.is_empty());
 }
 
 #[test]
