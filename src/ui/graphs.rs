@@ -141,6 +141,7 @@ fn lag(buf: &mut Buffer, area: Rect, data: &GraphData, view: &View) {
             let value = match series.values.last().copied().flatten() {
                 Some(us) if view.lag_as_time => metrics::format_micros(us as u64),
                 Some(bytes) => format(bytes),
+                None if model.is_fetching_from_archive(node) => "from archive".to_owned(),
                 None if node.is_down() || node.receiver().is_none() => "disconnected".to_owned(),
                 None => "unknown".to_owned(),
             };

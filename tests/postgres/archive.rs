@@ -80,7 +80,7 @@ async fn archiving_is_turned_on_for_old_and_new_nodes<R: Runtime>(mut harness: H
     assert!(lab.try_command("archive switch").await.unwrap_err().contains("archiving is off"));
     run_all(lab, &["stop s2", "archive always"]).await;
     assert_logged(lab, "takes effect only when a server starts: `restart p`, `restart s1`");
-    run_all(lab, &["restart p", "start s2", "add s3", "add x fresh", "rejoin s1 rebuild"]).await;
+    run_all(lab, &["restart p", "start s2", "add s3", "add x fresh", "stop s1", "rejoin s1 rebuild"]).await;
     for node in ["p", "s1", "s2", "s3"] {
         assert_eq!(lab.psql(node, "SHOW archive_mode").await, "always", "{node}");
     }

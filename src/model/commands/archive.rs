@@ -241,6 +241,7 @@ fn validate_fail(model: Model, name: Option<&NodeName>) -> ValidationResult {
     require_running(model, name)?;
     let node = require_node(model, name)?;
     match node.archive_command() {
+        Some(_) if node.is_restored => Err(format!("{name} is a restored copy, with settings of its own")),
         Some(CommandKind::Broken) => Err(format!("archiving on {name} already fails")),
         Some(CommandKind::Other) => {
             Err(format!("{name} has an archive_command of its own, which the lab leaves alone"))

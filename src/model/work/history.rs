@@ -25,7 +25,7 @@ pub struct StandbyLag {
 impl From<StandbyStatus> for StandbyLag {
     fn from(status: StandbyStatus) -> Self {
         let is_listed = matches!(status.link, LinkStatus::Connected(_) | LinkStatus::LastKnown { .. });
-        let (bytes, us) = if is_listed { (status.behind, status.lag_us) } else { (None, None) };
+        let (bytes, us) = if is_listed || status.from_archive { (status.behind, status.lag_us) } else { (None, None) };
         Self { standby: status.name, bytes, us: us.and_then(|us| u64::try_from(us).ok()) }
     }
 }

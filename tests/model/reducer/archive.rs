@@ -148,6 +148,7 @@ fn restore_reaches_the_first_missing_segment_after_the_newest_backup() {
 /// Against a list of every write's LSN. The estimate may be wrong only by writes between the two samples around a segment's start.
 #[test]
 fn newer_writes_are_estimated_within_one_sample() {
+    let mut errors = Vec::new();
     for seed in 1..=20_u64 {
         let mut state = seed;
         let mut below = |limit: u64| {
@@ -168,16 +169,17 @@ fn newer_writes_are_estimated_within_one_sample() {
             lab.acknowledge_more(40);
             lab.observe_archiver(wal, archiver(CommandKind::Lab, 0, false));
         }
-        let mut error = 0;
         for last in 3..wal / MB {
             lab.list_store(listing(&[(1, 3, last)], &[]));
             let newer = commits.iter().filter(|end| **end > (last + 1) * MB).count() as u64;
             let off = lab.model.first_group().unarchived_writes().unwrap().abs_diff(newer);
             assert!(off < 40, "seed {seed}, segment {last}: {off} off");
-            error += off;
+            errors.push(off);
         }
-        assert!(error < 5 * (wal / MB - 3), "seed {seed}: {error} off in all");
     }
+    // It is far off only where two segments were ended between two samples.
+    let close = errors.iter().filter(|off| **off <= 2).count();
+    assert!(close * 10 > errors.len() * 9, "{errors:?}");
 }
 
 #[test]
