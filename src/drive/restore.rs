@@ -21,19 +21,14 @@ use crate::runtime::{DataOrigin, Nodes, Runtime};
 
 /// The time for a copy, and for recovery.
 const TIMEOUT: Duration = Duration::from_mins(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// More frequent queries would slow recovery on a small machine.
 const POLL_INTERVAL: Duration = Duration::from_millis(15);
 
 pub async fn execute(op: &Operation<impl Runtime>, action: &RestoreAction) -> ActionResult {
     let started = Instant::now();
     let output = match action {
-        RestoreAction::Backup { name, source, room } => {
-            let contents = take_backup(op, name, source, room.as_ref()).await?;
-            RestoreOutput::BackedUp {
-                contents,
-                clock_us: clock_at(&op.lab.control_connection(source)?, started).await?,
-            }
-        }
+        RestoreAction::Backup { name, source, room } => take_backup(op, name, source, room.as_ref(), started).await?,
         RestoreAction::CreatePoint { node, name } => {
             let statement = sql::create_restore_point(name.as_str());
             op.steps.record_sql(node, &statement);
@@ -54,7 +49,7 @@ pub async fn execute(op: &Operation<impl Runtime>, action: &RestoreAction) -> Ac
             promotion::promote_manually(op, node).await?;
             if *resets_lock_timeout {
                 op.steps.record_setting_change(node, restore::LOCK_TIMEOUT, None);
-                op.lab.control_connection(node)?.with_long_timeout().alter_system(restore::LOCK_TIMEOUT, None).await?;
+                own_connection(&op.lab, node).await?.alter_system(restore::LOCK_TIMEOUT, None).await?;
             }
             let reading = read_copy(&op.lab, node, started).await?;
             if *archives {
@@ -71,8 +66,10 @@ async fn take_backup(
     name: &BackupName,
     source: &NodeName,
     room: Option<&(u64, String)>,
-) -> Result<BackupContents> {
-    let control = op.lab.control_connection(source)?.with_long_timeout();
+    started: Instant,
+) -> Result<RestoreOutput> {
+    let control = own_connection(&op.lab, source).await?;
+    let clock_us = clock_at(&control, started).await?;
     let bytes: u64 = control.query_value(sql::CLUSTER_BYTES).await?;
     if let Some((_, why)) = room.filter(|(room, _)| bytes > *room) {
         return Err(Failure(format!("the backup needs {}, but {why}", format_bytes(bytes))));
@@ -81,10 +78,11 @@ async fn take_backup(
     let printed = shell::run_own_script(&op.lab, source, &restore::backup_script(name), &[], TIMEOUT).await?;
     let contents = restore::parse_backup_output(&printed);
     let contents = contents.ok_or_else(|| Failure("pg_basebackup did not report its WAL positions".to_owned()))?;
-    let xmin = control.query_value(sql::XMIN).await?;
+    // The backup is complete, even if its server has just stopped.
+    let xmin = control.query_value(sql::XMIN).await.unwrap_or(0);
     // The next backup must know the store's size. If this fails, the periodic listing catches up.
     drop(archive::store::refresh(&op.lab).await);
-    Ok(BackupContents { xmin, ..contents })
+    Ok(RestoreOutput::BackedUp { contents: BackupContents { xmin, ..contents }, clock_us })
 }
 
 async fn restore_node(op: &Operation<impl Runtime>, plan: &RestorePlan, started: Instant) -> Result<RestoreOutput> {
@@ -102,7 +100,9 @@ async fn restore_node(op: &Operation<impl Runtime>, plan: &RestorePlan, started:
     lab.show_node_activity(name, "recovering").await;
     record_command(op, name, "pg_ctl start");
     let control = member::launch_without_waiting(lab, name, None, lab.control_passwords()).await?;
+    let removed = lab.nodes().get(name).map(|handle| handle.sampler_token.clone()).unwrap_or_default();
     tokio::select! {
+        () = removed.cancelled() => return Err(Failure(format!("{name} was removed meanwhile"))),
         stopped = timeout(TIMEOUT, wait_until_recovery_stops(&control)) => {
             stopped.map_err(|_| Failure(format!("recovery has not ended after {} s", TIMEOUT.as_secs())))??;
         }
@@ -159,7 +159,7 @@ async fn wait_until_recovery_stops(control: &Control) -> Result<()> {
 
 /// Reads a restored copy, without waiting for a lock of replay. The model gets a sample first.
 async fn read_copy(lab: &Context<impl Nodes>, name: &NodeName, started: Instant) -> Result<CopyReading> {
-    let control = lab.control_connection(name)?.with_long_timeout();
+    let control = own_connection(lab, name).await?;
     let sample = control.sample().await?;
     lab.report_observation(name, NodeObservation::Sample(Box::new(sample.clone()))).await;
     let locked = control.query_column(sql::LOCKED_TABLES).await?;
@@ -177,6 +177,13 @@ async fn read_copy(lab: &Context<impl Nodes>, name: &NodeName, started: Instant)
     };
     let reached_us = control.query_column(sql::REACHED).await?.first().and_then(|us| us.parse().ok());
     Ok(CopyReading { clock_us: clock_at(&control, started).await?, reached_us, end, locked, rows })
+}
+
+/// A connection apart from the sampler's: a copy keeps a small machine busy, and a sample that times out closes that one.
+async fn own_connection(lab: &Context<impl Nodes>, node: &NodeName) -> Result<Control> {
+    let control = Control::new(lab.control_connection(node)?.address(), lab.control_passwords()).with_long_timeout();
+    control.wait_until_ready(CONNECT_TIMEOUT).await?;
+    Ok(control)
 }
 
 /// The server's clock at an earlier moment, in microseconds since 1970. The time that the query takes makes it late, never early.

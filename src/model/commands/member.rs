@@ -278,7 +278,9 @@ fn validate_add(model: Model, name: &NodeName, from: Option<&NodeName>) -> Valid
 }
 
 fn validate_remove(model: Model, name: &NodeName) -> ValidationResult {
-    require_node(model, name)?;
+    if require_node(model, name)?.is_restored {
+        return require_not_rejoining(model, name);
+    }
     if model.primary.as_ref() == Some(name) {
         Err(format!("{name} is the primary; promote a standby first, or `reset`"))
     } else {

@@ -149,7 +149,8 @@ fn explain_end_of_wal(model: Model, timeline: u32, lsn: Lsn) -> Option<String> {
 
 /// Why the server of a restore ended, by its log; None if that doesn't say.
 pub fn explain_failure(model: Model, request: &RestoreRequest) -> Option<String> {
-    let logs = &model.node(&request.node)?.logs;
+    let node = model.node(&request.node)?;
+    let logs = &node.logs;
     let is_fatal = |severity: &str, text: &str| {
         ["FATAL", "PANIC"].contains(&severity) && !text.starts_with("the database system is ")
     };
@@ -175,7 +176,7 @@ pub fn explain_failure(model: Model, request: &RestoreRequest) -> Option<String>
     } else if fatal.starts_with("recovery target timeline") {
         format!("the archive has no history file of timeline {}", request.timeline)
     } else {
-        "the server ended during recovery".to_owned()
+        node.is_down().then(|| "the server ended during recovery".to_owned())?
     };
     Some(format!("{why}. PostgreSQL: \"{fatal}\". {} was not created", request.node))
 }

@@ -220,3 +220,23 @@ fn failed_restore_is_explained_by_its_log_and_leaves_nothing() {
     let model = lab.model.first_group();
     assert_eq!((model.nodes.len(), model.recovery.restores.len()), (3, 0));
 }
+
+#[test]
+fn lesson_check_follows_backups_and_restores() {
+    for (commands, refusal) in [
+        ("backup; restore r to 30s ago; promote r; count r; switchover s1; remove r", None),
+        ("restore-point a; backup; restore r from b1 to a; kill p; failover; promote r", None),
+        ("restore r", Some("there is no base backup")),
+        ("backup; restore r from b2", Some("there is no backup b2")),
+        ("backup; restore r; promote r", Some("r is already a primary")),
+        ("backup; restore r before drop; switchover r", Some("r is a restored copy")),
+    ] {
+        let steps: Vec<String> = commands.split("; ").map(|command| format!("[[step]]\ndo = '{command}'\n")).collect();
+        let text = format!("title = 'x'\nsummary = 'x'\n{}[[step]]\nexpect = 'backups = 1'\n", steps.concat());
+        match (replab::scenario::parse("test", &text), refusal) {
+            (Ok(_), None) => {}
+            (Err(why), Some(part)) => assert!(format!("{why:?}").contains(part), "{commands}: {why:?}"),
+            (found, _) => panic!("{commands}: {:?}", found.err()),
+        }
+    }
+}
