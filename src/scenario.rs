@@ -98,6 +98,8 @@ shipped![
     "32-chatty-protocols",
     "33-a-subscriber-and-a-failover",
     "34-what-a-quiet-primary-hides",
+    "36-what-the-archive-lacks",
+    "37-wal-already-removed",
     "38-publication-and-subscription",
     "39-replica-identity",
     "40-a-change-stream",

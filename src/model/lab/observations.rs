@@ -326,6 +326,11 @@ fn report_link_state_changes(model: &mut ModelMut, sampled_node: Option<&NodeNam
         if own && node.is_running() {
             continue;
         }
+        // A standby whose upstream lacks its WAL connects again and again, and never streams.
+        let is_attempt = matches!(status.link, LinkStatus::Connected(state) if state != Stream::Streaming);
+        if is_attempt && node.reported.link == "disconnected" {
+            continue;
+        }
         let before = std::mem::replace(&mut node.reported.link, word.clone());
         if before == word || before.is_empty() {
             continue;
