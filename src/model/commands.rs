@@ -136,6 +136,9 @@ pub enum ParseCommandError {
         /// The most similar verb, if one is close.
         near: Option<&'static str>,
     },
+    /// The first two words are in the wrong order. This is the command with the right one.
+    #[error("did you mean `{0:.80}`?")]
+    WordOrder(String),
     /// The verb is right, the arguments are not.
     #[error("usage: {verb} {usage} ({help})")]
     Usage {
@@ -162,6 +165,13 @@ impl Command {
     }
 }
 
+/// "replay pause s2" for `pause` with "replay s2": the valid command that has this verb as its keyword.
+fn with_verb_second(verb: &str, args: &str) -> Option<String> {
+    let (first, rest) = args.trim().split_once(char::is_whitespace)?;
+    let spec = all_command_specs().find(|spec| spec.verb == first && spec.usage.contains(verb))?;
+    (spec.parse)(&format!("{verb} {rest}")).map(|command| command.to_string())
+}
+
 impl FromStr for Command {
     type Err = ParseCommandError;
 
@@ -174,7 +184,8 @@ impl FromStr for Command {
         match all_command_specs().find(|s| s.verb == resolve_alias(verb)) {
             Some(s) => {
                 let command = (s.parse)(args.trim()).or_else(|| for_group::parse_with_group_suffix(text));
-                command.ok_or(ParseCommandError::Usage { verb: s.verb, usage: s.usage, help: s.help })
+                let usage = ParseCommandError::Usage { verb: s.verb, usage: s.usage, help: s.help };
+                command.ok_or_else(|| with_verb_second(verb, args).map_or(usage, ParseCommandError::WordOrder))
             }
             None => Err(ParseCommandError::Verb {
                 verb: verb.chars().take(20).collect(),

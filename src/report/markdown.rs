@@ -1,7 +1,10 @@
 //! The report as Markdown, with tables as GitHub and GitLab show them.
 
+use pulldown_cmark::Event;
+
 use crate::report::markup::printable_chars;
 use crate::report::sections::ReportDocument;
+use crate::scenario::markdown::events;
 
 pub(super) fn render_page(sheet: &ReportDocument) -> String {
     let mut text =
@@ -26,13 +29,29 @@ fn format_table_row(cells: impl Iterator<Item = String>) -> String {
 
 /// A lesson's Markdown: its emphasis and code stay, everything else is escaped.
 fn escape_keeping_emphasis(text: &str) -> String {
-    escape_to_one_line(text).replace("\\*", "*").replace("\\`", "`")
+    let text = text.trim();
+    let prose = |part: &str| escape(part).replace("\\*", "*").replace("\\`", "`");
+    let (mut safe, mut from) = (String::new(), 0);
+    for (event, range) in events(text).into_offset_iter() {
+        // In code a backslash is no escape. Code that could end the cell or become markup is escaped all the same.
+        if let Event::Code(code) = event
+            && !code.contains(['`', '|', '<', '['])
+        {
+            safe += &format!("{}`{}`", prose(&text[from..range.start]), printable_chars(&code).collect::<String>());
+            from = range.end;
+        }
+    }
+    safe + &prose(&text[from..])
 }
 
 /// Escapes a text and puts it on one line.
 fn escape_to_one_line(text: &str) -> String {
+    escape(text.trim())
+}
+
+fn escape(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
-    for c in printable_chars(text.trim()) {
+    for c in printable_chars(text) {
         match c {
             '\n' => safe.push(' '),
             '<' => safe.push_str("&lt;"),

@@ -219,7 +219,7 @@ fn viewers_follow_a_class_through_rewind_and_reconnect() {
     pinned.until_text("✔ Right");
     lost.until_text("✖ Not quite");
     let result = format!("{TEXT}.querySelector('.votes').innerText.split(/\\s+/).join(' ').trim()");
-    assert_eq!(pinned.eval(&result), "3 votes 1 Yes 2 No ✔");
+    assert_eq!(pinned.eval(&result), "3 votes Yes 1 No ✔ 2");
     pinned.screenshot("live-result");
     // A reloaded page remembers its vote.
     pinned.open(&format!("http://{}/{}", shared.at, shared.word));

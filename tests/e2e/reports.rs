@@ -376,13 +376,16 @@ fn a_lessons_own_prose_is_rendered() {
     let question = QuizQuestion { text: "Q".into(), choices: vec!["a".into(), "b".into()], answer: 0, why: "W".into() };
     if let Some(script) = &mut model.shared.script {
         script.summary = "What *one* sees".into();
-        script.steps[0] = step("**s1** will be `killed` & <b>gone</b>", StepKind::Ask(question));
+        script.steps[0] = step("**s1** will be `killed_now` & <b>gone</b>", StepKind::Ask(question));
     }
     let page = text(ReportFormat::Html, &model);
-    assert!(page.contains("<strong>s1</strong> will be <code>killed</code> &amp; &lt;b&gt;gone&lt;/b&gt;"), "{page}");
+    assert!(
+        page.contains("<strong>s1</strong> will be <code>killed_now</code> &amp; &lt;b&gt;gone&lt;/b&gt;"),
+        "{page}"
+    );
     assert!(page.contains("What <em>one</em> sees") && page.contains(">**no** `emphasis` here<"), "{page}");
     let markdown = text(ReportFormat::Markdown, &model);
-    assert!(markdown.contains("| **s1** will be `killed` &amp; &lt;b&gt;gone&lt;/b&gt; |"), "{markdown}");
+    assert!(markdown.contains("| **s1** will be `killed_now` &amp; &lt;b&gt;gone&lt;/b&gt; |"), "{markdown}");
     assert!(markdown.contains("| \\*\\*no\\*\\* \\`emphasis\\` here |"), "{markdown}");
 }
 

@@ -99,7 +99,7 @@ fn shipped_recordings_are_offered_when_none_are_saved() {
     terminal.until_text("Split brain");
     terminal.keys("\x1b[B\r");
     terminal.until_text("▶ replay");
-    terminal.until_text("Asynchronous failover");
+    terminal.until_text("A failover with a rule, and without");
     terminal.keys("q");
     assert_eq!(terminal.exit(), 0);
 

@@ -141,6 +141,7 @@ fn typos_get_helpful_errors() {
         "kill".parse::<Command>().unwrap_err().to_string(),
         "usage: kill NODE (SIGKILL every process of a node, as a crash would)"
     );
+    assert_eq!("pause replay s2".parse::<Command>().unwrap_err().to_string(), "did you mean `replay pause s2`?");
     assert_eq!("xyzzy".parse::<Command>().unwrap_err().to_string(), "unknown command `xyzzy`");
     assert_eq!("  ".parse::<Command>(), Err(ParseCommandError::Empty));
     for text in [

@@ -150,9 +150,9 @@ pub(in crate::app) fn write_poll(page: &mut Markup, poll: &Poll) {
     page.open("table", &[("class", &"votes")]).open("tr", &[]);
     page.text_element("th", &[("colspan", &3), ("dir", &"ltr")], &count_with_noun(total as u64, "vote")).close();
     for (text, votes, is_right) in poll.choices() {
-        page.open("tr", &[]).text_element("td", &[("class", &"end")], &votes.to_string());
+        page.open("tr", &[]).open("td", &[]).inline_markdown(text).text(if is_right { " ✔" } else { "" }).close();
         page.open("td", &[]).text_element("meter", &[("value", &votes), ("max", &total)], "").close();
-        page.open("td", &[]).inline_markdown(text).text(if is_right { " ✔" } else { "" }).close().close();
+        page.text_element("td", &[("class", &"end")], &votes.to_string()).close();
     }
     page.close();
 }
