@@ -22,6 +22,7 @@ mod models;
 mod pgserver;
 mod readers;
 mod relay;
+mod restore;
 mod scrub;
 mod share;
 #[path = "../tests/support/skip.rs"]
@@ -34,7 +35,7 @@ use std::process::ExitCode;
 
 type Run = fn() -> ExitCode;
 
-const BENCHES: [(&str, Run); 14] = [
+const BENCHES: [(&str, Run); 15] = [
     ("bring_up", bring_up::run),
     ("check", check::run),
     ("diff", diff::run),
@@ -44,6 +45,7 @@ const BENCHES: [(&str, Run); 14] = [
     ("grade", grade::run),
     ("readers", readers::run),
     ("relay", relay::run),
+    ("restore", restore::run),
     ("scrub", scrub::run),
     ("share", share::run),
     ("testdb", testdb::run),

@@ -94,6 +94,10 @@ impl ServerProcess {
         let child = postgres.spawn()?;
         Ok(Self { pid: child.id().cast_signed(), child: Some(child), port })
     }
+
+    pub fn port(&self) -> u16 {
+        self.port
+    }
 }
 
 impl Drop for ServerProcess {
@@ -185,6 +189,19 @@ pub async fn lower_bound(bin: &Path, template: &Path, dir: &Path, standbys: usiz
     }
     streaming(&client, standbys).await?;
     Ok((copying + ms(began), servers))
+}
+
+/// Copies a base backup of a lab's store into `data`, and starts archive recovery there, without passwords.
+pub async fn start_recovery(bin: &Path, store: &Path, backup: &str, data: &Path) -> Run<ServerProcess> {
+    create_owned_dir(data)?;
+    let mut cp = command(Path::new("/bin/cp"));
+    cp.arg("-R").arg(store.join("backups").join(backup).join(".")).arg(data);
+    call(cp).await?;
+    let settings = format!("restore_command = 'cp {}/wal/%f %p'\narchive_mode = off\n", store.display());
+    write_owned_file(&data.join("postgresql.auto.conf"), &settings)?;
+    write_owned_file(&data.join("pg_hba.conf"), "host all all 127.0.0.1/32 trust\n")?;
+    write_owned_file(&data.join("recovery.signal"), "")?;
+    ServerProcess::start(bin, data, free_port()?)
 }
 
 /// One after another, with nothing flushed to disk: initdb, `pg_ctl start`, and for each standby `pg_basebackup -R` and
