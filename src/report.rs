@@ -1,5 +1,6 @@
 //! The report of a run, built from the model alone. Its JSON form (docs/report-format.md) is versioned and only ever added to.
 
+pub mod archive;
 pub mod chaos;
 mod chart;
 pub mod eject;
@@ -78,6 +79,15 @@ pub struct Report {
     /// Nodes that rejoined as standbys, oldest first.
     #[serde(default)]
     pub rejoins: Vec<RejoinReport>,
+    /// The WAL archive at the end, if the lab has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<archive::ArchiveReport>,
+    /// Base backups, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backups: Vec<archive::BackupReport>,
+    /// Restored copies, also those that were removed; oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restores: Vec<archive::RestoreReport>,
     /// When the last verification ran, in milliseconds since the lab was opened.
     pub read_at_ms: Option<u64>,
     /// What has happened since then, if that verification no longer describes the cluster.

@@ -7,6 +7,7 @@ use crate::model::lessons::script::Script;
 use crate::model::work::ledger::{self, LedgerCounts, WriteIds};
 use crate::model::work::verdict::{NodeTally, SplitBrainSide};
 use crate::model::{Lab, Model, NodeName, Stamp};
+use crate::report::archive::{ArchiveReport, backup_report, restore_report};
 use crate::report::learner::LearnerReport;
 use crate::report::{
     ExpectationTotals, FaultReport, HandoverReport, NodeReport, RejoinReport, Report, SideReport, StepReport,
@@ -35,6 +36,9 @@ impl Report {
             timelines: model.timelines.iter().map(|one| timeline_report(one, &model.timelines)).collect(),
             handovers: model.handovers.iter().map(handover_report).collect(),
             rejoins: model.rejoins.iter().map(rejoin_report).collect(),
+            archive: ArchiveReport::new(model),
+            backups: model.recovery.backups.iter().map(backup_report).collect(),
+            restores: model.recovery.restores.iter().map(restore_report).collect(),
             measured: model.shared.comparisons.clone(),
             group: model.group_name.as_ref().map(ToString::to_string),
             error: model.abort_reason().map(str::to_owned),

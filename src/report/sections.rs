@@ -9,6 +9,7 @@ use crate::model::work::ledger;
 use crate::model::work::readers::ReadStats;
 use crate::model::work::verdict::{Verdict, Verification};
 use crate::model::{Lab, LogEntry, Model, Node, NodeName, Stamp};
+use crate::report::archive;
 use crate::report::chaos::{ChaosReport, RoundReport};
 use crate::report::learner::LearnerReport;
 use crate::report::{
@@ -76,7 +77,8 @@ pub(super) fn build_document(report: &Report, lab: &Lab) -> ReportDocument {
         Some(verdict) => (verdict, Some(durability.1)),
         None => (durability, None),
     };
-    let findings = durability.into_iter().chain(failed).chain(report.error_message()).chain(losses).collect();
+    let findings = durability.into_iter().chain(failed).chain(report.error_message()).chain(losses);
+    let findings = findings.chain(archive::findings(report)).collect();
     let mut sections = report.learner.as_ref().map(LearnerReport::sections).unwrap_or_default();
     sections.extend(script.map(takeaways_section));
     sections.extend(script.map(questions_section));
@@ -90,6 +92,7 @@ pub(super) fn build_document(report: &Report, lab: &Lab) -> ReportDocument {
     sections.extend(lab.shared.comparisons.iter().map(comparison_section));
     sections.extend([nodes_section(report), handovers_section(report), faults_section(report)]);
     sections.extend((report.timelines.len() > 1).then(|| timelines_section(report)));
+    sections.extend(archive::sections(report));
     sections.extend([
         rejoins_section(report),
         split_brain_section(report),
@@ -127,7 +130,7 @@ fn durability_verdict(verification: Option<&Verification>) -> (Tone, String) {
     (tone, v.headline())
 }
 
-fn format_seconds(ms: u64) -> String {
+pub(super) fn format_seconds(ms: u64) -> String {
     format!("{:.3} s", ms as f64 / 1e3)
 }
 

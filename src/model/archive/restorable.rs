@@ -104,7 +104,8 @@ pub(super) fn record_primary_sample(model: &mut ModelMut) {
     let Some(node) = model.primary_node() else { return };
     let Some(sample) = node.sample.as_ref().filter(|sample| sample.role == Role::Primary) else { return };
     let now = Position { at: model.shared.now, history: node.history, wal: sample.wal, acked: model.acked_count() };
-    let (fork, writes_here) = (node.setup().and_then(|setup| setup.fork), model.writer.plan.target == model.primary);
+    let fork = node.setup().and_then(|setup| setup.fork).or_else(|| model.timelines.get(node.history?)?.fork);
+    let writes_here = model.writer.plan.target == model.primary;
     model.archive.starts.record(now, fork, writes_here);
 }
 

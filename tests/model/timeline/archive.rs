@@ -134,6 +134,20 @@ fn hole_is_shown_with_the_writes_that_a_restore_lacks() {
 }
 
 #[test]
+fn report_has_the_archive_the_backups_and_the_restores() {
+    let lab = hole_after_failover();
+    let report = Report::from_lab(lab.model());
+    assert_eq!(serde_json::from_str::<Report>(&report.json()).unwrap().restores, report.restores);
+    let json: serde_json::Value = serde_json::from_str(&report.json()).unwrap();
+    let fields = serde_json::json!([json["archive"], json["backups"], json["restores"]]);
+    assert_snapshot!("archive_report_json", serde_json::to_string_pretty(&fields).unwrap());
+    let text = ReportFormat::Markdown.render(&report, lab.model());
+    assert!(text.contains("the restored copy r lacked "), "{text}");
+    let (from, to) = (text.find("## The WAL archive").unwrap(), text.find("## What happened").unwrap());
+    assert_snapshot!("archive_report_markdown", text[from..to].to_owned());
+}
+
+#[test]
 fn timeline_of_another_history_has_its_own_lane() {
     let mut lab = Archived::new();
     lab.story.run(12);
@@ -155,4 +169,6 @@ fn fresh_incident_keeps_the_axis_long_after_a_backup() {
 fn lab_without_an_archive_has_no_such_lanes() {
     let lab = failover(2, false).lab.model;
     assert_eq!(ArchiveLanes::new(lab.first_group(), &lab.groups[0].incidents), ArchiveLanes::default());
+    let json = Report::from_lab(&lab).json();
+    assert!(["archive", "backups", "restores"].iter().all(|field| !json.contains(field)), "{json}");
 }
