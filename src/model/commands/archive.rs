@@ -207,6 +207,10 @@ impl CommandHandler for C {
         let reach = || model.restorable().map_or(String::new(), |restorable| format!("; {}", restorable.describe()));
         match (self, ended.outcome) {
             (Self::Mode(mode), _) => describe_mode(model, *mode),
+            (Self::Switch, OpOutput::Segment(segment, None)) if !model.archive.store.contains(*segment) => {
+                let text = format!("archive_command reported success for {segment}, but the lab's archive doesn't have it");
+                (Tone::Warn, format!("{text}{}", reach()))
+            }
             (Self::Switch, OpOutput::Segment(segment, None)) => {
                 (Tone::Good, format!("{segment} is archived{}", reach()))
             }

@@ -194,7 +194,7 @@ fn describe_unreached_target(
             ". `restore-point` has created no point of that name"
         }
         Target::Ago(_) | Target::LabTime(_) | Target::Timestamp(_) if !model.heartbeat => {
-            ". A time is reached only at a later commit"
+            ". A time is reached only at a later commit: if there was none, `to latest` restores the same data"
         }
         Target::Latest
         | Target::Ago(_)
