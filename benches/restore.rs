@@ -74,7 +74,13 @@ fn open_lab(dir: &Path, programs: &Programs) -> Run<Lab> {
 }
 
 /// The times of the script, and ours.
-async fn measure(bench: &mut Bench, lab: &mut Lab, programs: &Programs, dir: &Path, segments: u64) -> Run<[Vec<f64>; 2]> {
+async fn measure(
+    bench: &mut Bench,
+    lab: &mut Lab,
+    programs: &Programs,
+    dir: &Path,
+    segments: u64,
+) -> Run<[Vec<f64>; 2]> {
     let acked = fill_archive(lab, segments).await?;
     let (store, rounds) = (lab.context.runtime.store_path(), bench.rounds(ROUNDS));
     let mut turn = 0_u32;

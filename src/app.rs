@@ -123,10 +123,7 @@ async fn run(cli: Cli) -> Result<u8> {
                 Some(masters) => Topology::with_primaries(masters.into(), standbys_each.into()),
                 None => resolve_topology(topology.as_deref(), standbys)?,
             };
-            let archive = archive.and_then(|word| word.parse().ok()).unwrap_or_default();
-            let spec = LabSpec::sandbox(
-                topology.with_archive(archive).map_err(|why| UsageError(format!("--archive: {why}")))?,
-            );
+            let spec = LabSpec::sandbox(apply_archive_flag(topology, archive.as_deref())?);
             open_lab_then_start_screen(common, spec, &RunMode { reports, keep, ..RunMode::from_args(common, headless) })
                 .await
         }
@@ -148,8 +145,9 @@ async fn run(cli: Cli) -> Result<u8> {
         CliCommand::Price { standbys, topology } => {
             price::run(common, resolve_topology(topology.as_deref(), standbys)?).await
         }
-        CliCommand::Eject { dir, standbys, topology, sync } => {
-            eject::run(common, &dir, resolve_topology(topology.as_deref(), standbys)?, &sync)
+        CliCommand::Eject { dir, standbys, topology, sync, archive } => {
+            let topology = apply_archive_flag(resolve_topology(topology.as_deref(), standbys)?, archive.as_deref())?;
+            eject::run(common, &dir, topology, &sync)
         }
         CliCommand::Exam(args) => exam::run(common, args).await,
         CliCommand::Chaos(args) => chaos::run(common, args).await,
@@ -185,6 +183,11 @@ async fn run(cli: Cli) -> Result<u8> {
 /// Loads the topology from `file`, or defaults to one primary with `standbys` standbys.
 fn resolve_topology(file: Option<&Path>, standbys: u32) -> Result<Topology, LoadError> {
     file.map_or_else(|| Ok(Topology::primary_with_standbys(standbys)), scenario::load_topology)
+}
+
+fn apply_archive_flag(topology: Topology, mode: Option<&str>) -> Result<Topology, UsageError> {
+    let mode = mode.and_then(|word| word.parse().ok()).unwrap_or(topology.archive);
+    topology.with_archive(mode).map_err(|why| UsageError(format!("--archive: {why}")))
 }
 
 fn is_interactive_terminal() -> bool {

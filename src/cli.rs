@@ -334,6 +334,9 @@ pub enum CliCommand {
         /// The value of synchronous_standby_names, e.g. "first 1 (s1, s2)".
         #[arg(long, value_name = "RULE", default_value = "off")]
         sync: SyncRule,
+        /// Archive WAL into a shared volume; with always, on the standbys too.
+        #[arg(long, value_name = "MODE", num_args = 0..=1, require_equals = true, default_missing_value = "on", value_parser = ["on", "always"])]
+        archive: Option<String>,
     },
     /// Send a command to the running lab and wait for it to finish.
     Do {

@@ -7,6 +7,9 @@ set -eu
 chown postgres /cluster
 primary=$(cat "/cluster/$GROUP" 2>/dev/null || echo "$GROUP")
 
+# With an archive, they also share a volume for it and for base backups.
+if [ -d /store ]; then install -d -o postgres -m 0700 /store/wal /store/backups; fi
+
 # primary.sh writes $PGDATA/setup.done last, and base backups include it.
 if [ -e "$PGDATA/PG_VERSION" ] && [ ! -e "$PGDATA/setup.done" ]; then
   echo "The data directory of $NAME is incomplete. Moving it to $PGDATA.broken-off and rebuilding it." >&2

@@ -412,7 +412,8 @@ impl<R: Runtime> LabSession<R> {
     pub async fn close_keeping_servers(self, dir: PathBuf) -> Result<Vec<String>> {
         let context = Arc::clone(&self.context);
         let warn = |name| format!("{name} was made by hand: if it uses an address of the lab's links, it stops now");
-        let warnings: Vec<String> = self.lab.describe_unplanned_subscriptions().into_iter().map(warn).collect();
+        let mut warnings: Vec<String> = self.lab.describe_unplanned_subscriptions().into_iter().map(warn).collect();
+        warnings.extend(self.lab.first_group().describe_kept_archive(&context.runtime.store_path()));
         let closing = async move { drive::close_lab_keeping_servers(&context, &dir).await };
         Ok([warnings, self.drain_inbox_until(closing).await?].concat())
     }

@@ -14,6 +14,9 @@ const VOLUME: &str = "/data";
 const DEFAULT_LIMITS: [u64; 5] = [10, 10, 10, 4, 8];
 /// Added to each limit: base backups and first copies of tables need senders, slots and workers, too.
 const SPARE: u64 = 2;
+/// Accepts an identical file, which another server or an interrupted attempt has left. A segment gets its name only when it is on disk.
+const ARCHIVE_COMMAND: &str =
+    "f=/store/wal/%f; if test -f $f; then cmp %p $f; else cp %p $f.$NAME && sync $f.$NAME && mv $f.$NAME $f; fi";
 
 /// A file to write.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +51,14 @@ impl EjectPlan<'_> {
         !self.topology().subscriptions.is_empty()
     }
 
+    fn has_archive(&self) -> bool {
+        !self.topology().archive.is_off()
+    }
+
+    fn restored_copy_port(&self) -> usize {
+        PORT + self.topology().nodes.len()
+    }
+
     fn needs_settings_file(&self, node: &NodePlan) -> bool {
         node.upstream.is_none() || self.cluster.node_settings.contains_key(&node.name)
     }
@@ -73,6 +84,9 @@ impl EjectPlan<'_> {
         if self.has_subscriptions() {
             files.push(file("subscribe.sh", 0o755, self.subscribe_script_lines()));
         }
+        if self.has_archive() {
+            files.push(file("restore.sh", 0o755, include_str!("../../assets/eject/restore.sh").to_owned()));
+        }
         files
     }
 
@@ -91,6 +105,10 @@ impl EjectPlan<'_> {
             }
             // Several standbys copy at once: the WAL that one of them still needs must outlast the others' checkpoints.
             line("wal_keep_size", "64MB");
+            if self.has_archive() {
+                line("archive_mode", self.topology().archive.word());
+                line("archive_command", ARCHIVE_COMMAND);
+            }
             self.topology().settings.iter().for_each(|(name, value)| line(name, value));
         }
         self.cluster.node_settings.get(&node.name).into_iter().flatten().for_each(|(name, value)| line(name, value));
@@ -116,6 +134,9 @@ impl EjectPlan<'_> {
             }
             text += "    entrypoint: [\"/start.sh\"]\n";
             text += &format!("    volumes:\n      - {name}-data:{VOLUME}\n      - cluster:/cluster\n");
+            if self.has_archive() {
+                text += "      - store:/store\n";
+            }
             // `z` is for SELinux, which lets no container read them otherwise.
             text += "      - ./start.sh:/start.sh:ro,z\n";
             if upstream.is_none() {
@@ -127,10 +148,23 @@ impl EjectPlan<'_> {
             // By TCP: while a new server is set up, it answers only on its Unix socket.
             text += "    healthcheck:\n      test: [\"CMD\", \"pg_isready\", \"--host=127.0.0.1\", \"--username=postgres\"]\n      interval: 1s\n      retries: 60\n\n";
         }
+        if self.has_archive() {
+            text += &self.render_restored_copy_service();
+        }
         // `-data`, because Docker takes a name of one letter for a drive of Windows.
-        text += "volumes:\n  cluster:\n";
+        text += if self.has_archive() { "volumes:\n  cluster:\n  store:\n" } else { "volumes:\n  cluster:\n" };
         text.extend(self.topology().nodes.iter().map(|node| format!("  {}-data:\n", node.name)));
         text
+    }
+
+    /// Its profile keeps it from starting with the others. Its data is in the container, so that another target starts from the backup again.
+    fn render_restored_copy_service(&self) -> String {
+        let (image, port) = (self.image, self.restored_copy_port());
+        format!(
+            "  restored-copy:\n    image: {image}\n    profiles: [\"restore\"]\n    ports: [\"127.0.0.1:{port}:5432\"]\n    environment:\n      \
+             PGDATA: /restored\n      BACKUP: ${{BACKUP:-}}\n      TARGET: ${{TARGET:-}}\n    entrypoint: [\"/restore.sh\"]\n    volumes:\n      \
+             - store:/store:ro\n      - ./restore.sh:/restore.sh:ro,z\n\n"
+        )
     }
 
     /// The primary whose data this node has.
@@ -208,6 +242,11 @@ impl EjectPlan<'_> {
         if self.has_subscriptions() {
             text += "\nSubscriptions don't follow a promotion: recreate them.\n";
             text += &self.add_table_instructions();
+        }
+        if self.has_archive() {
+            let port = self.restored_copy_port().to_string();
+            text +=
+                &include_str!("../../assets/eject/archive.md").replace("PRIMARY", first).replace("COPY_PORT", &port);
         }
         text
     }

@@ -23,6 +23,18 @@ impl Cluster<'_> {
         (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned())
     }
 
+    /// Types the README's command that contains this text.
+    fn run_from_readme(&self, part: &str) -> String {
+        let readme = std::fs::read_to_string(self.0.join("README.md")).unwrap();
+        let line = readme.lines().find(|line| line.starts_with("    ") && line.contains(part)).expect(part);
+        let has_plugin = Command::new("docker").args(["compose", "version"]).output().is_ok_and(|o| o.status.success());
+        let line = line.replace("compose exec", "compose exec -T");
+        let line = if has_plugin { line } else { line.replace("docker compose", "docker-compose") };
+        let output = Command::new("sh").args(["-c", &line]).current_dir(self.0).output().unwrap();
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
     fn until(&self, node: &str, sql: &str, wanted: &str) {
         let end = Instant::now() + TIMEOUT;
         loop {
@@ -38,6 +50,7 @@ impl Cluster<'_> {
 
 impl Drop for Cluster<'_> {
     fn drop(&mut self) {
+        self.compose(&["rm", "-sfv", "restored-copy"]);
         self.compose(&["down", "-v"]);
     }
 }
@@ -77,6 +90,45 @@ fn rejoins_as_standby(cluster: &Cluster<'_>) {
     cluster.until("s1", "SELECT count(*) FROM pg_stat_replication WHERE application_name = 'p'", "1");
 }
 
+/// Types the README's commands, in a cluster with a synchronous rule and two servers that archive.
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn ejected_cluster_archives_and_restores() {
+    if !Backend::Docker(18).is_available() || !has_compose() {
+        return;
+    }
+    let _ports = crate::support::env::lock("ejected-ports");
+    let tmp = tempfile::tempdir().unwrap();
+    let dir = tmp.path().join("replab-ejected-archive");
+    eject(&dir, "replab/postgres:18", &["--standbys", "1", "--sync", "any 1 (s1)", "--archive=always"]);
+    let cluster = Cluster(&dir);
+    assert!(cluster.compose(&["up", "-d"]).0);
+    cluster.until("p", "SELECT sync_state FROM pg_stat_replication WHERE application_name = 's1'", "quorum");
+    cluster.run_from_readme("pg_basebackup");
+    cluster.until("p", "INSERT INTO notes (note) VALUES ('before')", "INSERT 0 1");
+    cluster.run_from_readme("pg_create_restore_point");
+    cluster.until("p", "INSERT INTO notes (note) VALUES ('after')", "INSERT 0 1");
+    cluster.until("p", "SELECT pg_switch_wal() IS NOT NULL", "t");
+    let is_archived = "SELECT archived_count > 0 AND failed_count = 0 \
+                       AND NOT EXISTS (SELECT FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready') FROM pg_stat_archiver";
+    cluster.until("p", is_archived, "t");
+    cluster.until("s1", is_archived, "t");
+    cluster.run_from_readme("up -d restored-copy");
+    cluster.until("restored-copy", "SELECT pg_get_wal_replay_pause_state()", "paused");
+    let notes = cluster.run_from_readme("TABLE notes");
+    assert!(notes.contains("before") && !notes.contains("after"), "{notes}");
+    cluster.run_from_readme("restored-copy psql -U postgres -c 'SELECT pg_promote()'");
+    // Its commit waits for no standby, and its timeline stays out of the archive.
+    cluster.until("restored-copy", "INSERT INTO notes (note) VALUES ('copy')", "INSERT 0 1");
+    cluster.until("p", "SELECT count(*) FROM pg_ls_dir('/store/wal') name WHERE name LIKE '00000002%'", "0");
+    cluster.run_from_readme("rm -sfv restored-copy");
+    let mut latest = Command::new("sh");
+    let up = "docker compose up -d restored-copy || docker-compose up -d restored-copy";
+    assert!(latest.args(["-c", up]).env("BACKUP", "b1").current_dir(&dir).output().unwrap().status.success());
+    let state = "SELECT pg_is_in_recovery(), string_agg(note, ' ' ORDER BY note) FROM notes";
+    cluster.until("restored-copy", state, "f|after before");
+}
+
 /// One after the other: both use the same ports.
 #[test]
 #[ignore = "long: the extended suite runs it"]
@@ -85,6 +137,7 @@ fn ejected_cluster_runs_without_replab() {
     if !Backend::Docker(18).is_available() || !Backend::Docker(17).is_available() || !has_compose() {
         return;
     }
+    let _ports = crate::support::env::lock("ejected-ports");
     let tmp = tempfile::tempdir().unwrap();
     let dir = tmp.path().join("replab-ejected-not-started");
     eject(&dir, "replab/postgres:18", &["--sync", "any 1 (s1, s2)", "--set", "work_mem=8MB"]);

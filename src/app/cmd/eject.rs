@@ -41,7 +41,16 @@ pub fn eject_lab(lab: &Lab, dir: &Path) -> Result<String, String> {
     let image = lab.shared.container_image().map_or_else(|| format!("postgres:{major}"), str::to_owned);
     // No shell has expanded `~`.
     let home = dir.strip_prefix("~").ok().zip(std::env::home_dir()).map(|(rest, home)| home.join(rest));
-    let written = write_compose_project(home.as_deref().unwrap_or(dir), &lab.snapshot(), major, &image)?;
+    let mut written = write_compose_project(home.as_deref().unwrap_or(dir), &lab.snapshot(), major, &image)?;
+    let copies: Vec<&str> =
+        lab.groups.iter().flat_map(|group| &group.nodes).filter(|n| n.is_restored).map(|n| n.name.as_str()).collect();
+    if !copies.is_empty() {
+        written += &format!(". Restored copies are no members of the cluster, and are left out: {}", copies.join(", "));
+    }
+    let first = lab.first_group();
+    if first.archive.mode.is_off() && first.members().any(|node| node.archiver().is_some()) {
+        written += ". It gets no archive volume, because the lab's `archive` is off";
+    }
     let omitted = lab.describe_unplanned_subscriptions();
     Ok(if omitted.is_empty() {
         written

@@ -192,6 +192,28 @@ impl Model<'_> {
         full.into_iter().chain(self.nodes.iter().filter_map(of_node)).chain(hole).chain(foreign).collect()
     }
 
+    /// What to know of the archive when the servers keep running without the lab. `store` is its path, as they see it.
+    pub fn describe_kept_archive(self, store: &str) -> Vec<String> {
+        let mut lines = Vec::new();
+        if self.has_archive() || !self.archive.store.backups.is_empty() {
+            lines.push(format!(
+                "the servers have the archive and the backups in {store}; nothing limits their size from now on"
+            ));
+        }
+        let is_broken = |node: &&Node| node.archive_command() == Some(CommandKind::Broken);
+        let still_fails = |node: &Node| {
+            format!(
+                "{} still can't archive, so its pg_wal grows: correct the directory in its archive_command",
+                node.name
+            )
+        };
+        lines.extend(self.nodes.iter().filter(is_broken).map(still_fails));
+        if self.archive.is_full {
+            lines.push(format!("the archive is full, so pg_wal grows: remove {store}/wal/.full to continue archiving"));
+        }
+        lines
+    }
+
     /// The archive's contents and how far they restore, in a sentence.
     pub fn describe_archive(self) -> String {
         let store = &self.archive.store;

@@ -208,7 +208,8 @@ impl CommandHandler for C {
         match (self, ended.outcome) {
             (Self::Mode(mode), _) => describe_mode(model, *mode),
             (Self::Switch, OpOutput::Segment(segment, None)) if !model.archive.store.contains(*segment) => {
-                let text = format!("archive_command reported success for {segment}, but the lab's archive doesn't have it");
+                let text =
+                    format!("archive_command reported success for {segment}, but the lab's archive doesn't have it");
                 (Tone::Warn, format!("{text}{}", reach()))
             }
             (Self::Switch, OpOutput::Segment(segment, None)) => {
