@@ -1,5 +1,6 @@
 //! Base backups and restores, by the lab's commands and by hand.
 
+mod public_reports;
 mod seeded;
 
 use crate::support::harness::{Harness, name};

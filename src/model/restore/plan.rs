@@ -58,9 +58,11 @@ impl Model<'_> {
     pub fn plan_restore(self, request: &RestoreRequest) -> Result<RestorePlan, String> {
         let (log, now) = (&self.recovery, self.shared.now);
         let at = self.time_of_target(&request.target, now);
+        let is_timestamp = matches!(request.target, Target::Timestamp(_));
+        let zone = if is_timestamp { ". A timestamp without an offset is in GMT" } else { "" };
         if let Some(at) = at.filter(|at| *at > now) {
             return Err(format!(
-                "the target {} is in the future: it is {} now",
+                "the target {} is in the future: it is {} now{zone}",
                 at.format_elapsed(),
                 now.format_elapsed()
             ));
@@ -80,7 +82,7 @@ impl Model<'_> {
         let is_usable = |backup: &Backup| self.is_before_target(backup, &request.target, at);
         if !is_usable(backups[0]) {
             let older = log.available_backups().rfind(|backup| is_usable(backup));
-            return Err(describe_newer_backup(backups[0], older));
+            return Err(describe_newer_backup(backups[0], older) + zone);
         }
         backups.retain(|backup| is_usable(backup));
         // Only the oldest backup surely precedes a restore point that the lab didn't create.

@@ -175,6 +175,8 @@ pub fn explain_failure(model: Model, request: &RestoreRequest) -> Option<String>
         )
     } else if fatal.starts_with("recovery target timeline") {
         format!("the archive has no history file of timeline {}", request.timeline)
+    } else if fatal.starts_with("archive file") && fatal.contains("has wrong size") {
+        "a file in the archive is damaged; replace it from a server's pg_wal, or choose a target before it".to_owned()
     } else {
         node.is_down().then(|| "the server ended during recovery".to_owned())?
     };

@@ -68,13 +68,14 @@ impl Control {
     }
 }
 
-/// Files whose names begin with a dot are being written, and aren't counted.
+/// Files whose names begin with a dot are being written, and aren't counted. A segment of another size can't be restored, so it isn't listed.
 fn add_archived_file(listing: &mut StoreListing, name: &str, row: &Row) -> Result<(), ControlError> {
-    if let Ok(segment) = name.parse() {
+    let bytes = column_value::<Option<i64>>(row, 2)?.unwrap_or(0).cast_unsigned();
+    if let Some(segment) = name.parse::<Segment>().ok().filter(|_| bytes == SEGMENT_BYTES) {
         listing.add_segment(segment);
-        listing.wal_bytes += SEGMENT_BYTES;
-    } else if !name.starts_with('.') {
-        listing.wal_bytes += column_value::<Option<i64>>(row, 2)?.unwrap_or(0).cast_unsigned();
+    }
+    if !name.starts_with('.') {
+        listing.wal_bytes += bytes;
     }
     let timeline = name.strip_suffix(".history").and_then(|digits| u32::from_str_radix(digits, 16).ok());
     if let Some((timeline, text)) = timeline.zip(column_value::<Option<&[u8]>>(row, 3)?) {

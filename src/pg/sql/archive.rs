@@ -22,13 +22,13 @@ pub fn is_waiting(segment: Segment) -> String {
     format!("SELECT size FROM pg_stat_file('pg_wal/archive_status/{segment}.ready', true) WHERE size IS NOT NULL")
 }
 
-/// A row for each entry of the store's directories: the directory, the name, and for what isn't a segment of the archive, its size. A history
+/// A row for each entry of the store's directories: the directory, the name, and in the archive its size. A history
 /// file comes with its text. What is removed meanwhile causes no error.
 pub fn list_store(store: &str) -> String {
     let store = literal(store);
     format!(
         "SELECT dir, name, \
-             CASE WHEN dir = '{ARCHIVE_DIR}' AND name !~ '^[0-9A-F]{{24}}$' THEN (pg_stat_file(path, true)).size END, \
+             CASE WHEN dir = '{ARCHIVE_DIR}' THEN (pg_stat_file(path, true)).size END, \
              CASE WHEN dir = '{ARCHIVE_DIR}' AND name LIKE '________.history' THEN pg_read_binary_file(path, 0, 65536, true) END \
          FROM unnest(ARRAY['{ARCHIVE_DIR}', '{BACKUPS_DIR}', '{LOST_DIR}']) dir, pg_ls_dir({store} || '/' || dir, true, false) name, \
              concat({store}, '/', dir, '/', name) path"
