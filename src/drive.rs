@@ -4,6 +4,7 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -68,6 +69,12 @@ pub async fn execute_and_report_action<R: Runtime>(lab: Arc<Context<R>>, id: OpI
     lab.send_to_model(Msg::Done(id, OpOutcome { result, steps: op.steps.take_all() })).await;
 }
 
+/// Puts a large future on the heap. In a debug build each future that a function awaits takes room in its stack frame, even as the argument
+/// of `Box::pin`, and deep actions would overflow the stack.
+fn boxed<F: Future>(make: impl FnOnce() -> F) -> Pin<Box<F>> {
+    Box::pin(make())
+}
+
 async fn execute(op: &Operation<impl Runtime>, action: &Action) -> ActionResult {
     match action {
         Action::ApplyRule { node, rule, nudge } => rule::apply_sync_rule(op, node, rule, *nudge).await,
@@ -106,7 +113,7 @@ async fn execute(op: &Operation<impl Runtime>, action: &Action) -> ActionResult 
         Action::AddEmpty(name) => member::add_empty_node(op, name).await,
         Action::Remove { node, upstream } => member::run_remove_action(op, node, upstream.as_ref()).await,
 
-        Action::Restore(action) => restore::execute(op, action).await,
+        Action::Restore(action) => boxed(|| restore::execute(op, action)).await,
 
         Action::Links(faults) => link::set_faults(op, faults).await,
         Action::SetRegions(regions) => region::set_distances(op, regions).await,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::drive::handover::promotion;
-use crate::drive::{ActionResult, Context, Failure, Operation, Result, archive, link, member, node, shell};
+use crate::drive::{ActionResult, Context, Failure, Operation, Result, archive, boxed, link, member, node, shell};
 use crate::model::basics::text::format_bytes;
 use crate::model::commands::ArchiveAction;
 use crate::model::lab::messages::OpOutput;
@@ -28,16 +28,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(15);
 pub async fn execute(op: &Operation<impl Runtime>, action: &RestoreAction) -> ActionResult {
     let started = Instant::now();
     let output = match action {
-        RestoreAction::Backup { name, source, room } => take_backup(op, name, source, room.as_ref(), started).await?,
+        RestoreAction::Backup { name, source, room } => {
+            boxed(|| take_backup(op, name, source, room.as_ref(), started)).await?
+        }
         RestoreAction::CreatePoint { node, name } => {
             let statement = sql::create_restore_point(name.as_str());
             op.steps.record_sql(node, &statement);
             RestoreOutput::PointCreated(op.lab.control_connection(node)?.query_value(&statement).await?)
         }
         RestoreAction::Restore(plan) => {
-            let restored = restore_node(op, plan, started).await;
+            let restored = boxed(|| restore_node(op, plan, started)).await;
             if restored.is_err() {
-                member::clean_up_failed_add(&op.lab, &plan.request.node, None).await;
+                boxed(|| member::clean_up_failed_add(&op.lab, &plan.request.node, None)).await;
             }
             restored?
         }
@@ -46,7 +48,7 @@ pub async fn execute(op: &Operation<impl Runtime>, action: &RestoreAction) -> Ac
             RestoreOutput::Counted(read_copy(&op.lab, node, started).await?)
         }
         RestoreAction::Promote { node, resets_lock_timeout, archives } => {
-            promotion::promote_manually(op, node).await?;
+            boxed(|| promotion::promote_manually(op, node)).await?;
             if *resets_lock_timeout {
                 op.steps.record_setting_change(node, restore::LOCK_TIMEOUT, None);
                 own_connection(&op.lab, node).await?.alter_system(restore::LOCK_TIMEOUT, None).await?;
@@ -88,8 +90,9 @@ async fn take_backup(
 async fn restore_node(op: &Operation<impl Runtime>, plan: &RestorePlan, started: Instant) -> Result<RestoreOutput> {
     let (lab, name) = (&op.lab, &plan.request.node);
     lab.show_node_activity(name, "copying").await;
-    lab.runtime.create(name, DataOrigin::Empty, &[conf::passfile(&lab.passwords.replication)]).await?;
-    let (backup, target) = resolve_target(op, plan).await?;
+    let files = [conf::passfile(&lab.passwords.replication)];
+    boxed(|| lab.runtime.create(name, DataOrigin::Empty, &files)).await?;
+    let (backup, target) = boxed(|| resolve_target(op, plan)).await?;
     let lines = restore::recovery_settings(plan, &target, &lab.runtime.store_path());
     let settings = format!("{}\n{} = off\n{}", restore::RECOVERY_DEFAULTS, restore::FSYNC, lines.join("\n"));
     record_command(op, name, &restore::copy_command(&backup));
@@ -99,14 +102,14 @@ async fn restore_node(op: &Operation<impl Runtime>, plan: &RestorePlan, started:
     shell::run_own_script(lab, name, &restore::restore_script(&backup), &[settings], TIMEOUT).await?;
     lab.show_node_activity(name, "recovering").await;
     record_command(op, name, "pg_ctl start");
-    let control = member::launch_without_waiting(lab, name, None, lab.control_passwords()).await?;
+    let control = boxed(|| member::launch_without_waiting(lab, name, None, lab.control_passwords())).await?;
     let removed = lab.nodes().get(name).map(|handle| handle.sampler_token.clone()).unwrap_or_default();
     tokio::select! {
         () = removed.cancelled() => return Err(Failure(format!("{name} was removed meanwhile"))),
         stopped = timeout(TIMEOUT, wait_until_recovery_stops(&control)) => {
             stopped.map_err(|_| Failure(format!("recovery has not ended after {} s", TIMEOUT.as_secs())))??;
         }
-        _ = node::wait_for_exit(lab, name) => return Err(Failure("the server ended during recovery".to_owned())),
+        _ = boxed(|| node::wait_for_exit(lab, name)) => return Err(Failure("the server ended during recovery".to_owned())),
     }
     op.steps.record_note("(to save time, the lab turns fsync off until here; don't do that on a real server)");
     control.with_long_timeout().alter_system(restore::FSYNC, None).await?;
@@ -115,8 +118,8 @@ async fn restore_node(op: &Operation<impl Runtime>, plan: &RestorePlan, started:
         archive_first_segment(op, name).await?;
     }
     member::spawn_sampler(lab, name);
-    link::point_relays_at_node(lab, name).await?;
-    link::clients::update_client_relays(op).await?;
+    boxed(|| link::point_relays_at_node(lab, name)).await?;
+    boxed(|| link::clients::update_client_relays(op)).await?;
     Ok(RestoreOutput::Restored { backup, reading })
 }
 
@@ -145,7 +148,8 @@ async fn resolve_target(op: &Operation<impl Runtime>, plan: &RestorePlan) -> Res
 
 /// Until the archive has a segment of the new timeline, recovery falls back to those of its parent, and the copy would mislead no restore.
 async fn archive_first_segment(op: &Operation<impl Runtime>, node: &NodeName) -> Result<()> {
-    archive::run_archive_action(op, &ArchiveAction::Switch(node.clone())).await.map(drop)
+    let switch = ArchiveAction::Switch(node.clone());
+    boxed(|| archive::run_archive_action(op, &switch)).await.map(drop)
 }
 
 /// A server that ends meanwhile is not noticed here.

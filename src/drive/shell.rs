@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::drive::{ActionResult, Context, Failure, Operation, Result, link};
+use crate::drive::{ActionResult, Context, Failure, Operation, Result, boxed, link};
 use crate::model::basics::text::escape_each_line;
 use crate::model::lab::messages::OpOutput;
 use crate::model::{ExactStep, NodeName};
@@ -86,7 +86,7 @@ pub(super) async fn run_own_script(
     let command = ["env", "LC_ALL=C", "sh", "-c", script, "sh"].map(str::to_owned);
     let argv = command.into_iter().chain(args.iter().cloned()).collect();
     let spec = ShellSpec { argv, first_files: vec![conf::shell_passfile(&lab.passwords)], ..ShellSpec::default() };
-    let mut shell = lab.runtime.open_shell(node, &spec).await?;
+    let mut shell = boxed(|| lab.runtime.open_shell(node, &spec)).await?;
     drop(shell.input.send(ShellInput::End).await);
     let mut tail = Vec::new();
     match timeout(limit, read_until_exit(&mut shell, &mut tail)).await {
