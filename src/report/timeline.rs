@@ -75,6 +75,7 @@ fn css_class(state: LaneState) -> &'static str {
         S::Absent
         | S::Restored
         | S::Disconnected
+        | S::FromArchive
         | S::Starting
         | S::Rejoining
         | S::Paused

@@ -126,7 +126,7 @@ fn look(state: LaneState, theme: &Theme) -> (char, char, Style) {
         LaneState::Standby => ('─', '─', theme.info),
         LaneState::SlowLink => ('▲', '─', theme.warn),
         LaneState::CutOff => ('╳', '╌', theme.warn),
-        LaneState::Disconnected => ('○', '╌', theme.dim),
+        LaneState::Disconnected | LaneState::FromArchive => ('○', '╌', theme.dim),
         LaneState::Diverged => ('▲', '╌', theme.bad),
         LaneState::ReplayPaused => ('▲', '╌', theme.warn),
         LaneState::Restored => ('◇', '·', theme.info),

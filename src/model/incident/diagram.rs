@@ -323,6 +323,7 @@ impl Bar {
             (LaneState::CutOff, _) => [with_peer("cut off", "from"), vec!["cut".to_owned()]].concat(),
             (LaneState::Disconnected, _) => with_peer("disconnected", "from"),
             (LaneState::Diverged, _) => with_peer("diverged", "from"),
+            (LaneState::FromArchive, _) => or("WAL from the archive".to_owned(), &["from archive"]),
             (LaneState::ReplayPaused, _) => or("replay paused".to_owned(), &["paused"]),
             (LaneState::Restored, SpanDetail::Writes(n)) => {
                 or(format!("restored, {n} missing"), &[&format!("{n} missing"), "restored"])

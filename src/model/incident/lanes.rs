@@ -45,6 +45,8 @@ pub enum LaneState {
     CutOff,
     /// A standby that doesn't stream, although its link has no fault.
     Disconnected,
+    /// A standby that doesn't stream, and reads from the archive.
+    FromArchive,
     /// A standby whose history has left its upstream's.
     Diverged,
     ReplayPaused,
@@ -241,6 +243,8 @@ fn standby_state(model: Model, node: &Node) -> LaneState {
         LaneState::CutOff
     } else if node.sample.as_ref().is_some_and(|sample| sample.replay_paused) {
         LaneState::ReplayPaused
+    } else if model.is_fetching_from_archive(node) {
+        LaneState::FromArchive
     } else if node.receiver().is_none() {
         LaneState::Disconnected
     } else if faults.iter().any(|fault| fault.slow.is_some() || fault.rate.is_some()) {

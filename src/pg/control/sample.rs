@@ -29,7 +29,8 @@ impl Control {
             Err(error) if error.sqlstate() == Some("55000") => take_sample(session).await,
             done => done,
         };
-        let mut sample = self.with_shared_session(attempt).await?;
+        // On the heap, because nearly every action awaits samples: in a debug build their futures would overflow the stack.
+        let mut sample = Box::pin(self.with_shared_session(attempt)).await?;
         sample.took_us = started.elapsed().as_micros() as u64;
         Ok(sample)
     }
@@ -57,15 +58,15 @@ fn parse_lock_wait(row: &Row) -> Result<LockWait, tokio_postgres::Error> {
 
 /// The archiver is read first, so that role and position are as fresh as without one. Its mode is known from a session's first sample on.
 async fn take_sample(session: &ControlSession) -> Result<Sample, ControlError> {
-    let mode = || session.cache().loaded.as_ref().map(|(_, settings)| settings.archive_mode);
-    if mode().is_none() {
+    let known_mode = || session.cache().loaded.as_ref().map(|(_, settings)| settings.archive_mode);
+    loop {
+        let mode = known_mode().unwrap_or_default();
+        let archiver = archive::sample_archiver(session, mode).await?;
         let sample = sample_without_archiver(session).await?;
-        if mode().is_none_or(|mode| mode.is_off()) {
-            return Ok(sample);
+        if known_mode().unwrap_or_default() == mode {
+            return Ok(Sample { archiver, ..sample });
         }
     }
-    let archiver = archive::sample_archiver(session, mode().unwrap_or_default()).await?;
-    Ok(Sample { archiver, ..sample_without_archiver(session).await? })
 }
 
 async fn sample_without_archiver(session: &ControlSession) -> Result<Sample, ControlError> {
