@@ -60,6 +60,7 @@ fn build_document(report: &ExamReport) -> ReportDocument {
     };
     ReportDocument {
         title: format!("Exam of {}", report.program),
+        learner: None,
         verdict: (tone, summary(report)),
         findings: report.error.iter().cloned().chain(report.output_note()).collect(),
         sections: vec![section("Trials", &head, report.trials.iter().map(row))],

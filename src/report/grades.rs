@@ -156,6 +156,7 @@ pub fn render_html(grades: &Grades) -> String {
     let describe = |one: &LessonResults| format!("{}: {} (fingerprint {})", one.lesson, one.title, one.fingerprint);
     let sheet = ReportDocument {
         title: "Grades".to_owned(),
+        learner: None,
         verdict: (tone(needs_attention), summary(grades)),
         findings: grades.lessons.iter().map(describe).collect(),
         sections: Vec::new(),

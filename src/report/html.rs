@@ -72,12 +72,17 @@ pub(super) fn start_page(sheet: &ReportDocument, style: &'static str) -> Markup 
     page.open("html", &[("lang", &"en"), ("xmlns", &"http://www.w3.org/1999/xhtml")]);
     page.open("head", &[]).empty_element("meta", &[("charset", &"utf-8")]);
     page.empty_element("meta", &[("name", &"viewport"), ("content", &"width=device-width, initial-scale=1")]);
-    page.text_element("title", &[], &format!("{}: {}", sheet.title, sheet.verdict.1));
+    page.text_element(
+        "title",
+        &[],
+        &format!("{}: {}", sheet.title, sheet.learner.as_ref().unwrap_or(&sheet.verdict).1),
+    );
     page.open("style", &[]).raw(style).raw(STYLE).close().close();
     page.open("body", &[]);
-    let (tone, verdict) = &sheet.verdict;
     page.text_element("h1", &[], &sheet.title);
-    page.text_element("p", &[("class", &format!("verdict {}", css_class(*tone)))], verdict);
+    for (tone, verdict) in sheet.learner.iter().chain([&sheet.verdict]) {
+        page.text_element("p", &[("class", &format!("verdict {}", css_class(*tone)))], verdict);
+    }
     page.open("ul", &[]);
     for finding in &sheet.findings {
         page.text_element("li", &[], finding);

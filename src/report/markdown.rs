@@ -7,8 +7,9 @@ use crate::report::sections::ReportDocument;
 use crate::scenario::markdown::events;
 
 pub(super) fn render_page(sheet: &ReportDocument) -> String {
-    let mut text =
-        format!("# {}\n\n**{}**\n\n", escape_to_one_line(&sheet.title), escape_to_one_line(&sheet.verdict.1));
+    let mut text = format!("# {}\n\n", escape_to_one_line(&sheet.title));
+    let verdicts = sheet.learner.iter().chain([&sheet.verdict]);
+    text.extend(verdicts.map(|(_, verdict)| format!("**{}**\n\n", escape_to_one_line(verdict))));
     text.extend(sheet.findings.iter().map(|finding| format!("- {}\n", escape_to_one_line(finding))));
     for section in &sheet.sections {
         text.push_str(&format!("\n## {}\n\n", section.title));

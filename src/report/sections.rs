@@ -20,6 +20,8 @@ const LOG_LINES: usize = 20;
 
 pub(super) struct ReportDocument {
     pub title: String,
+    /// The learner's result and its colour. It stands above the verdict.
+    pub learner: Option<(Tone, String)>,
     /// The verdict and its colour.
     pub verdict: (Tone, String),
     /// The sentences that explain it.
@@ -70,15 +72,8 @@ pub(super) fn build_document(report: &Report, lab: &Lab) -> ReportDocument {
     };
     let failed = report.steps.iter().filter(|s| !s.ok).map(|s| format!("failed: {} ({})", s.name, s.detail));
     let losses = Some(report.losses.clone()).filter(|losses| !losses.is_empty());
-    // The learner's result leads, and the cluster's becomes a finding.
-    let durability = lab_durability_verdict(lab);
-    let (verdict, durability) = match report.learner.as_ref().and_then(LearnerReport::verdict) {
-        Some((_, text)) if durability.0 == Tone::Bad => ((Tone::Bad, text), Some(durability.1)),
-        Some(verdict) => (verdict, Some(durability.1)),
-        None => (durability, None),
-    };
-    let findings = durability.into_iter().chain(failed).chain(report.error_message()).chain(losses);
-    let findings = findings.chain(archive::findings(report)).collect();
+    let findings = failed.chain(report.error_message()).chain(losses).chain(archive::findings(report)).collect();
+    let learner = report.learner.as_ref().and_then(LearnerReport::verdict);
     let mut sections = report.learner.as_ref().map(LearnerReport::sections).unwrap_or_default();
     sections.extend(script.map(takeaways_section));
     sections.extend(script.map(questions_section));
@@ -100,7 +95,7 @@ pub(super) fn build_document(report: &Report, lab: &Lab) -> ReportDocument {
         server_logs_section(lab),
     ]);
     sections.retain(|section| !section.rows.is_empty());
-    ReportDocument { title, verdict, findings, sections }
+    ReportDocument { title, learner, verdict: lab_durability_verdict(lab), findings, sections }
 }
 
 fn lab_durability_verdict(lab: &Lab) -> (Tone, String) {

@@ -220,7 +220,11 @@ fn essentials_are_not_truncated_on_small_screens() {
     let drawn = picture(&model, &view(), (80, 24));
     assert!(drawn.contains("╰ cut↓ ─") && !drawn.contains("±…"), "{drawn}");
     let drawn = picture(&crate::support::models::lesson_over(), &view(), (80, 24));
-    assert!(drawn.contains("1 of 1 checks passed, 0 of 1 questions right") && drawn.contains("X leaves"), "{drawn}");
+    assert!(drawn.contains("✔ Finished: 0 of 1 questions right.") && drawn.contains("X leaves"), "{drawn}");
+    let mut failed = crate::support::models::lesson_over();
+    failed.shared.script.as_mut().unwrap().results[4].ok = false;
+    let drawn = picture(&failed, &view(), (80, 24));
+    assert!(drawn.contains("✖ Finished: ") && drawn.contains("checks passed, 0 of 1 questions right."), "{drawn}");
     let drawn = picture(&crate::support::models::lesson_stopped(), &view(), (80, 24));
     assert!(drawn.contains("it is 8 (after 8004 ms)"), "{drawn}");
     let mut model = crate::support::models::stale();
