@@ -1,6 +1,6 @@
-//! `replab grade` on 300 hand-ins of five minutes each: its time and its peak memory.
+//! `replab grade` on 300 hand-ins: its time and its peak memory.
 //!
-//! The messages are a real lab's, with three nodes and 40 writes a second, looped. Its task is open, and its goal is evaluated, nearly all the time.
+//! The messages are a real lab's, looped. Its task is open, and its goal is evaluated, nearly all the time.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -17,25 +17,61 @@ use replab::recording::messages;
 use replab::scenario::{StudentCopy, parse};
 
 const HAND_INS: usize = 300;
-const LENGTH_US: u64 = 300_000_000;
-const HEAD: &str = "title = 'Homework'\nsummary = 'Three nodes and a writer.'\n[writer]\nclients = 4\nrate = 40\n";
-const STEPS: &str = "[[step]]\nask = 'Which?'\nchoices = ['this', 'that']\nanswer = 2\nwhy = 'So.'\n\
-                     [[step]]\ntask = 'Wait for the writes.'\ngoal = ['acked >= 10000', 'waiting = 0']\nhint = 'Wait.'\n\
-                     [[step]]\nsolution = 1\npause = '1s'\n";
+
+struct Case {
+    name: &'static str,
+    standbys: u32,
+    /// Writes per second.
+    rate: u64,
+    /// The length of each hand-in.
+    seconds: u64,
+}
+
+/// The lesson of `replab new`, and exercise 41, each at its stated length.
+const CASES: [Case; 2] = [
+    Case { name: "3 minutes, 2 nodes", standbys: 1, rate: 20, seconds: 180 },
+    Case { name: "5 minutes, 3 nodes", standbys: 2, rate: 40, seconds: 300 },
+];
+
+impl Case {
+    fn lesson(&self, steps: &str) -> String {
+        let (standbys, rate) = (self.standbys, self.rate);
+        format!("title = 'Homework'\nsummary = 'S'\n[cluster]\nstandbys = {standbys}\n[writer]\nrate = {rate}\n{steps}")
+    }
+
+    /// A question, and a task whose goal is reached near the end.
+    fn homework(&self) -> String {
+        let writes = self.rate * self.seconds * 5 / 6;
+        self.lesson(&format!(
+            "[[step]]\nask = 'Which?'\nchoices = ['this', 'that']\nanswer = 2\nwhy = 'So.'\n\
+             [[step]]\ntask = 'Wait for the writes.'\ngoal = ['acked >= {writes}', 'waiting = 0']\nhint = 'Wait.'\n\
+             [[step]]\nsolution = 1\npause = '1s'\n"
+        ))
+    }
+}
 
 pub fn run() -> ExitCode {
     crate::common::run("grade", grade, async || {})
 }
 
 async fn grade(bench: &mut Bench) -> Run<()> {
+    for case in &CASES {
+        if bench.wants(case.name) {
+            grade_class(bench, case).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn grade_class(bench: &mut Bench, case: &Case) -> Run<()> {
     let dir = processes::work_dir()?;
     // The hand-ins may not fit where the lab runs, which is in memory.
     let class = tempfile::tempdir()?;
     let (lesson, folder, output) = (dir.path().join("hw.toml"), class.path().to_owned(), dir.path().join("out.json"));
-    let text = format!("{HEAD}{STEPS}");
+    let text = case.homework();
     fs::write(&lesson, &text)?;
     let copy = StudentCopy::of_text("hw.toml", &text)?;
-    let played = student_messages(dir.path(), &copy.text)?;
+    let played = student_messages(case, dir.path(), &copy.text)?;
     let (count, mut bytes) = (bench.rounds(HAND_INS), 0);
     for number in 0..count {
         let hand_in = HandIn { name: format!("Student {number}"), fingerprint: copy.fingerprint.clone() };
@@ -45,8 +81,7 @@ async fn grade(bench: &mut Bench) -> Run<()> {
         fs::write(own.join("hw.replab"), &file)?;
         bytes += file.len();
     }
-    bench
-        .report("hand-ins", &format!("{count} of {} messages each, {:.0} MB in all", played.len(), bytes as f64 / 1e6));
+    bench.report(case.name, &format!("{count} of {} messages each, {:.0} MB in all", played.len(), bytes as f64 / 1e6));
     bench.quiet().await;
     let mut command = Command::new(program()?);
     command.args(["grade", "--json"]).arg(&folder).arg("--lesson").arg(&lesson);
@@ -66,15 +101,15 @@ async fn grade(bench: &mut Bench) -> Run<()> {
     if right != count || peak_kb == 0 {
         return Err(format!("{right} of {count} students have their 2 points; peak memory {peak_kb} kB").into());
     }
-    bench.goal("time, s", took_ms / 1e3, Goal::AtMost(30.0));
-    bench.goal("peak memory, MB", peak_kb as f64 / 1e3, Goal::AtMost(200.0));
+    bench.goal(&format!("{}, s", case.name), took_ms / 1e3, Goal::AtMost(30.0));
+    bench.goal(&format!("{}, peak MB", case.name), peak_kb as f64 / 1e3, Goal::AtMost(200.0));
     Ok(())
 }
 
 /// A real lab's messages with this lesson, and the keys of a student who answers, reads the answer and takes a hint.
-fn student_messages(dir: &Path, lesson: &str) -> Run<Vec<(Stamp, Msg)>> {
+fn student_messages(case: &Case, dir: &Path, lesson: &str) -> Run<Vec<(Stamp, Msg)>> {
     let (idle, recording) = (dir.join("idle.toml"), dir.join("idle.replab"));
-    fs::write(&idle, format!("{HEAD}[[step]]\npause = '25s'\n[[step]]\nexpect = 'acked > 500'\n"))?;
+    fs::write(&idle, case.lesson("[[step]]\npause = '20s'\n[[step]]\nexpect = 'acked > 300'\n"))?;
     let mut command = Command::new(program()?);
     command.args(["play", "--headless", "--runtime", "process", "--record"]).args([&recording, &idle]);
     command.env("XDG_CACHE_HOME", dir.join("cache")).env("XDG_STATE_HOME", dir.join("state"));
@@ -84,7 +119,7 @@ fn student_messages(dir: &Path, lesson: &str) -> Run<Vec<(Stamp, Msg)>> {
     }
     let bytes = fs::read(&recording)?;
     let looped = LoopedRecording::of(messages(&bytes).collect())?;
-    let mut all: Vec<(Stamp, Msg)> = looped.until(LENGTH_US).collect();
+    let mut all: Vec<(Stamp, Msg)> = looped.until(case.seconds * 1_000_000).collect();
     let mut script = parse("hw.toml", lesson)?.script;
     script.interactive = true;
     let Some((_, Msg::Open(config))) = all.first_mut() else { return Err("the recording has no start".into()) };
