@@ -21,8 +21,6 @@ use crate::runtime::{Nodes, Provision};
 const LIST_INTERVAL: Duration = Duration::from_millis(250);
 /// After this time another node is asked.
 const LIST_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often the store is listed again before a new hole is believed.
-const RELISTINGS: usize = 2;
 /// A backup that didn't change between two listings is measured again after this time.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -118,14 +116,7 @@ pub async fn empty(lab: &Context<impl Provision>) -> Result<()> {
 
 impl Known {
     async fn list(&mut self, control: &Control, store: &str) -> Result<StoreListing> {
-        let (mut listing, mut names) = control.list_store(store).await?;
-        // A directory isn't read at one instant: of two segments that arrive meanwhile, the later one may be seen alone.
-        for _ in 0..RELISTINGS {
-            if listing.missing_segment_count() <= self.listing.missing_segment_count() {
-                break;
-            }
-            (listing, names) = control.list_store(store).await?;
-        }
+        let (mut listing, names) = control.list_store(store).await?;
         self.backups.retain(|name, _| names.contains(name));
         for name in names {
             let before = self.backups.get(&name).copied();

@@ -23,6 +23,8 @@ pub(super) struct ReportedArchive {
     /// The first segment of each hole.
     holes: Vec<Segment>,
     foreign_timeline: Option<u32>,
+    /// The number of the segment with which the archive began.
+    began_with: Option<u64>,
 }
 
 /// Follows a node's new sample; `before` is the previous one.
@@ -96,6 +98,8 @@ pub(in crate::model) fn check_store(model: &mut ModelMut) -> Vec<Effect> {
     if model.archive.is_unused() || model.shared.is_resetting() {
         return Vec::new();
     }
+    let oldest = model.archive.store.ranges().map(|(first, _)| first.number).min();
+    model.archive.reported.began_with = oldest.and(model.archive.reported.began_with.or(oldest));
     report_holes(model);
     let foreign = model.view().foreign_archive_timeline();
     if std::mem::replace(&mut model.archive.reported.foreign_timeline, foreign) != foreign
@@ -150,13 +154,15 @@ fn enforce_limit(model: &mut ModelMut) -> Vec<Effect> {
 }
 
 impl Group {
-    /// The holes that aren't only segments of `archive lose`, which are faults.
+    /// The holes that aren't only segments of `archive lose`, which are faults. Nor is it a hole while the archive grows backwards: a
+    /// checkpoint has the segments from before `archive_mode` was on archived, oldest first, when it is about to remove them.
     fn unplanned_holes(&self) -> Vec<Hole> {
         let store = &self.archive.store;
         let is_lost = |Hole { first, count }: &Hole| {
             (first.number..first.number + count).all(|number| store.lost.contains(&Segment { number, ..*first }))
         };
-        store.holes().into_iter().filter(|hole| !is_lost(hole)).collect()
+        let is_older = |hole: &Hole| Some(hole.first.number + hole.count) <= self.archive.reported.began_with;
+        store.holes().into_iter().filter(|hole| !is_lost(hole) && !is_older(hole)).collect()
     }
 }
 

@@ -218,6 +218,17 @@ fn archiver_without_progress_is_stalled() {
 }
 
 #[test]
+fn segments_from_before_archiving_began_make_no_hole() {
+    let mut lab = Lab::with(None);
+    lab.observe_archiver(20 * MB, archiver(CommandKind::Lab, 0, false));
+    lab.list_store(listing(&[(1, 12, 14)], &[]));
+    lab.list_store(listing(&[(1, 7, 8), (1, 12, 14)], &[]));
+    assert_eq!(lab.log_count("the archive has a hole"), 0);
+    lab.list_store(listing(&[(1, 7, 11), (1, 13, 14)], &[]));
+    assert_eq!(lab.log_count("the archive has a hole"), 1);
+}
+
+#[test]
 fn heal_ends_archive_faults_but_leaves_other_holes() {
     let mut lab = Lab::with(None);
     lab.observe_archiver(12 * MB, archiver(CommandKind::Broken, 0, false));
