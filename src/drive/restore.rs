@@ -45,15 +45,17 @@ pub async fn execute(op: &Operation<impl Runtime>, action: &RestoreAction) -> Ac
         }
         RestoreAction::Count(node) => {
             op.steps.record_note(format!("{node}: the rows of replab.writes, compared with the ledger"));
-            RestoreOutput::Counted(read_copy(&op.lab, node, started).await?)
+            let control = own_connection(&op.lab, node).await?;
+            RestoreOutput::Counted(read_copy(&op.lab, node, &control, started).await?)
         }
         RestoreAction::Promote { node, resets_lock_timeout, archives } => {
             boxed(|| promotion::promote_manually(op, node)).await?;
+            let control = own_connection(&op.lab, node).await?;
             if *resets_lock_timeout {
                 op.steps.record_setting_change(node, restore::LOCK_TIMEOUT, None);
-                own_connection(&op.lab, node).await?.alter_system(restore::LOCK_TIMEOUT, None).await?;
+                control.alter_system(restore::LOCK_TIMEOUT, None).await?;
             }
-            let reading = read_copy(&op.lab, node, started).await?;
+            let reading = read_copy(&op.lab, node, &control, started).await?;
             if *archives {
                 archive_first_segment(op, node).await?;
             }
@@ -112,8 +114,9 @@ async fn restore_node(op: &Operation<impl Runtime>, plan: &RestorePlan, started:
         _ = boxed(|| node::wait_for_exit(lab, name)) => return Err(Failure("the server ended during recovery".to_owned())),
     }
     op.steps.record_note("(to save time, the lab turns fsync off until here; don't do that on a real server)");
-    control.with_long_timeout().alter_system(restore::FSYNC, None).await?;
-    let reading = read_copy(lab, name, started).await?;
+    let control = control.with_long_timeout();
+    control.alter_system(restore::FSYNC, None).await?;
+    let reading = read_copy(lab, name, &control, started).await?;
     if plan.request.archives && target == Target::Latest {
         archive_first_segment(op, name).await?;
     }
@@ -162,17 +165,23 @@ async fn wait_until_recovery_stops(control: &Control) -> Result<()> {
 }
 
 /// Reads a restored copy, without waiting for a lock of replay. The model gets a sample first.
-async fn read_copy(lab: &Context<impl Nodes>, name: &NodeName, started: Instant) -> Result<CopyReading> {
-    let control = own_connection(lab, name).await?;
-    let sample = control.sample().await?;
-    lab.report_observation(name, NodeObservation::Sample(Box::new(sample.clone()))).await;
+async fn read_copy(
+    lab: &Context<impl Nodes>,
+    name: &NodeName,
+    control: &Control,
+    started: Instant,
+) -> Result<CopyReading> {
     let locked = control.query_column(sql::LOCKED_TABLES).await?;
-    let rows = if locked.iter().any(|table| table == sql::WRITES_TABLE) {
-        Err("their table is locked".to_owned())
-    } else {
+    let rows = async {
+        if locked.iter().any(|table| table == sql::WRITES_TABLE) {
+            return Err("their table is locked".to_owned());
+        }
         let read = control.read_visible_writes().await.map_err(|why| why.to_string());
         read.map(|read| read.rows().cloned().unwrap_or_default())
     };
+    let (sample, rows) = tokio::join!(control.sample(), rows);
+    let sample = sample?;
+    lab.report_observation(name, NodeObservation::Sample(Box::new(sample.clone()))).await;
     let end = match sample.role {
         Role::Primary => control.ancestor_fork_points(sample.timeline).await?.pop(),
         Role::Standby => {
@@ -180,7 +189,7 @@ async fn read_copy(lab: &Context<impl Nodes>, name: &NodeName, started: Instant)
         }
     };
     let reached_us = control.query_column(sql::REACHED).await?.first().and_then(|us| us.parse().ok());
-    Ok(CopyReading { clock_us: clock_at(&control, started).await?, reached_us, end, locked, rows })
+    Ok(CopyReading { clock_us: clock_at(control, started).await?, reached_us, end, locked, rows })
 }
 
 /// A connection apart from the sampler's: a copy keeps a small machine busy, and a sample that times out closes that one.

@@ -109,6 +109,8 @@ impl Group {
     fn node_faults(&self) -> impl Iterator<Item = Fault> {
         self.nodes.iter().filter_map(|n| match n.state {
             NodeState::Frozen => Some(Fault::Frozen(n.name.clone())),
+            // Its restore has failed, and is about to remove it.
+            NodeState::Exited(_) if n.is_restored && n.sample.is_none() => None,
             NodeState::Exited(_) => Some(Fault::Down(n.name.clone())),
             // To pause at its target is what it is for.
             NodeState::Created | NodeState::Running | NodeState::Unknown if n.is_restored => None,

@@ -42,7 +42,7 @@ pub fn describe_copy(model: Model, restore: &Restore, reading: &CopyReading) -> 
         }
         (Some(writes), _) => {
             let present = count_with_noun(writes.present, "acknowledged write");
-            (Tone::Good, format!("{name} has {present}: {} left out on purpose, 0 missing", writes.left_out))
+            (Tone::Good, format!("{name} has {present}; {} left out on purpose, 0 missing", writes.left_out))
         }
         (None, rows) => {
             let why = rows.as_ref().err().map_or("", String::as_str);
