@@ -98,6 +98,7 @@ shipped![
     "32-chatty-protocols",
     "33-a-subscriber-and-a-failover",
     "34-what-a-quiet-primary-hides",
+    "35-replication-is-not-a-backup",
     "36-what-the-archive-lacks",
     "37-wal-already-removed",
     "38-publication-and-subscription",
@@ -123,6 +124,9 @@ shipped![
     "58-build-a-synchronous-standby",
     "59-fail-over-by-hand",
     "60-publish-and-subscribe",
+    "61-the-restore-lacks-rows",
+    "62-the-wrong-restore",
+    "63-bring-back-a-dropped-table",
 ];
 
 /// Whether the user lets lesson files run programs and superuser SQL (`--allow-shell`).

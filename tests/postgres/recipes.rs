@@ -16,7 +16,8 @@ const STANDBYS: &str = include_str!("../recipes/standbys.sh");
 const NEWER: &str = include_str!("../recipes/newer.sh");
 const ONE_WAY: &str = include_str!("../recipes/one_way.sh");
 const MISSING_WAL: &str = include_str!("../recipes/missing_wal.sh");
-const STORIES: &[&str] = &[FAILOVER, SUBSCRIPTION, COMMITS, STANDBYS, NEWER, ONE_WAY, MISSING_WAL];
+const RESTORE: &str = include_str!("../recipes/restore.sh");
+const STORIES: &[&str] = &[FAILOVER, SUBSCRIPTION, COMMITS, STANDBYS, NEWER, ONE_WAY, MISSING_WAL, RESTORE];
 
 /// Runs a story in this `sh`.
 fn tell(mut shell: Command, story: &str) {
@@ -72,6 +73,12 @@ fn changes_are_filtered_streamed_and_cut_over() {
 #[ignore = "long: the extended suite runs it"]
 fn wal_is_kept_archived_in_time_and_fetched() {
     tell_here(MISSING_WAL);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn backups_are_restored_to_a_point_in_time() {
+    tell_here(RESTORE);
 }
 
 /// The container only supplies the programs, and has no network.
