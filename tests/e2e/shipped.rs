@@ -103,7 +103,7 @@ fn shipped_recordings_are_offered_when_none_are_saved() {
     terminal.keys("q");
     assert_eq!(terminal.exit(), 0);
 
-    let mut terminal = Terminal::start_in(&env, &NOWHERE, &[], (100, 95));
+    let mut terminal = Terminal::start_in(&env, &NOWHERE, &[], (100, 140));
     terminal.until_text("Sandbox");
     terminal.until_text("Shipped recordings");
     terminal.keys("q");
