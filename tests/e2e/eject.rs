@@ -36,7 +36,11 @@ impl Cluster<'_> {
     }
 
     fn until(&self, node: &str, sql: &str, wanted: &str) {
-        let end = Instant::now() + TIMEOUT;
+        self.until_within(TIMEOUT, node, sql, wanted);
+    }
+
+    fn until_within(&self, limit: Duration, node: &str, sql: &str, wanted: &str) {
+        let end = Instant::now() + limit;
         loop {
             let (_, printed) = self.compose(&["exec", "-T", node, "psql", "-U", "postgres", "-Atc", sql]);
             if printed == wanted {
@@ -103,7 +107,9 @@ fn ejected_cluster_archives_and_restores() {
     eject(&dir, "replab/postgres:18", &["--standbys", "1", "--sync", "any 1 (s1)", "--archive=always"]);
     let cluster = Cluster(&dir);
     assert!(cluster.compose(&["up", "-d"]).0);
-    cluster.until("p", "SELECT sync_state FROM pg_stat_replication WHERE application_name = 's1'", "quorum");
+    // initdb and the standby's copy flush every file, which takes minutes on a busy disk.
+    let state = "SELECT sync_state FROM pg_stat_replication WHERE application_name = 's1'";
+    cluster.until_within(4 * TIMEOUT, "p", state, "quorum");
     cluster.run_from_readme("pg_basebackup");
     cluster.until("p", "INSERT INTO notes (note) VALUES ('before')", "INSERT 0 1");
     cluster.run_from_readme("pg_create_restore_point");

@@ -102,6 +102,7 @@ pub(super) fn labels(span: &LaneSpan, is_clipped: bool) -> Vec<String> {
             all(&[&format!("{short} up to the target, {at}"), &format!("{short} to target"), &short, peer])
         }
         (LaneState::Replayed, _) => all(&[&format!("{peer} + WAL"), peer]),
+        (LaneState::LeftOut, _) if is_clipped => all(&["after the target", "left out"]),
         (LaneState::LeftOut, SpanDetail::Writes(n)) => {
             let long = format!("target; {} left out", count_with_noun(n, "write"));
             all(&[&long, &format!("target; {n} left out"), "target"])
