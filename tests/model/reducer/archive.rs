@@ -7,6 +7,7 @@ use replab::model::archive::archiver::{ArchiverSample, CommandKind};
 use replab::model::archive::listing::{StoreListing, StoredBackup};
 use replab::model::archive::segment::{SEGMENT_BYTES as MB, Segment};
 use replab::model::commands::ArchiveAction;
+use replab::model::incident::lanes::LaneState;
 use replab::model::lessons::condition::Condition;
 use replab::model::nodes::setup::{Peer, Setup, Source};
 use replab::pg::archive::{archive_command, command_kind};
@@ -286,10 +287,13 @@ fn standby_shows_that_its_wal_comes_from_the_archive() {
         LogLine { severity: "LOG".into(), text: "restored log file \"000000010000000000000004\" from archive".into() };
     lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::Log(vec![line]))));
     lab.assert_archive("wal_source(s1) = archive");
-    for size in [(80, 24), (160, 45)] {
-        let drawn = picture(&lab.model, &view(), size);
-        assert!(drawn.contains("from archive") && !drawn.contains("disconnected"), "{drawn}");
-    }
+    let drawn = picture(&lab.model, &view(), (80, 24));
+    assert!(drawn.contains("from archive") && !drawn.contains("disconnected"), "{drawn}");
+    lab.wait_ms(2_000);
+    let drawn = picture(&lab.model, &view(), (160, 45));
+    assert!(drawn.contains("│ from archive"), "{drawn}");
+    let lanes = &lab.model.groups[0].incidents.lanes;
+    assert!(lanes.iter().any(|lane| lane.state() == LaneState::FromArchive));
     // It has come to the hole.
     lab.observe("s1", fetching(6 * MB - 100));
     lab.assert_archive("wal_source(s1) = none");
