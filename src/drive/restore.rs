@@ -22,7 +22,7 @@ use crate::runtime::{DataOrigin, Nodes, Runtime};
 /// The time for a copy, and for recovery.
 const TIMEOUT: Duration = Duration::from_mins(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// More frequent queries would slow recovery on a small machine.
+/// The shortest time between two questions to a recovering server. It grows, because each refused connection costs the server a process.
 const POLL_INTERVAL: Duration = Duration::from_millis(15);
 
 pub async fn execute(op: &Operation<impl Runtime>, action: &RestoreAction) -> ActionResult {
@@ -157,11 +157,16 @@ async fn archive_first_segment(op: &Operation<impl Runtime>, node: &NodeName) ->
 
 /// A server that ends meanwhile is not noticed here.
 async fn wait_until_recovery_stops(control: &Control) -> Result<()> {
-    control.wait_until_ready(TIMEOUT).await?;
-    while !control.has_row(sql::HAS_STOPPED).await.unwrap_or(false) {
-        sleep(POLL_INTERVAL).await;
+    let started = Instant::now();
+    loop {
+        match control.has_row(sql::HAS_STOPPED).await {
+            Ok(true) => return Ok(()),
+            Ok(false) => {}
+            Err(error) if error.is_permanent() => return Err(error.into()),
+            Err(_) => control.reset_connection().await,
+        }
+        sleep(POLL_INTERVAL.max(started.elapsed() / 20)).await;
     }
-    Ok(())
 }
 
 /// Reads a restored copy, without waiting for a lock of replay. The model gets a sample first.

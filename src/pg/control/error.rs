@@ -99,7 +99,7 @@ impl ControlError {
     }
 
     /// Whether retrying is pointless: the server responds and refuses.
-    pub(super) fn is_permanent(&self) -> bool {
+    pub fn is_permanent(&self) -> bool {
         match self {
             // 57P03: starting up or shutting down; 53300: no slot free.
             Self::Server(error) => !matches!(error.code.as_str(), "57P03" | "53300" | "57P01" | "57P02"),
