@@ -102,7 +102,9 @@ impl StatementRow<'_> {
         for (n, answer) in self.answers.iter().enumerate() {
             after.extend((n > 0).then(|| Span::raw("   ")));
             after.extend((!is_one).then(|| name(answer)));
-            after.push(Span::styled(answer.text.clone(), if answer.is_error { theme.warn } else { theme.strong }));
+            // A function that returns void gives an empty value.
+            let text = if answer.text.is_empty() { "(empty)".to_owned() } else { answer.text.clone() };
+            after.push(Span::styled(text, if answer.is_error { theme.warn } else { theme.strong }));
         }
         (before, after)
     }
