@@ -20,15 +20,18 @@ has_orders() { gives "$1" 'SELECT item FROM orders ORDER BY id' "$2"; }
 empty_r() { on r pg_ctl stop -m immediate >/dev/null && rm -r r/data; }
 
 order p rice
-before=$(sql p 'SELECT now()')
+TARGET_TIME=$(sql p 'SELECT now()')
 xid=$(sql p 'DROP TABLE orders; SELECT pg_current_xact_id()')
 follow find-drop
 shows find-drop "*tx: *$xid,*rels:"
-follow point-in-time "s/2026-01-02 03:04:05+00/$before/"
+follow point-in-time
 shows point-in-time paused
 sql r 'SELECT pg_wal_replay_resume()'
 has_orders r 'tea rice'
 follow copy-table '2,$d'
+shows copy-table '2|2'
+sql p 'DROP TABLE orders'
+follow copy-table
 shows copy-table '2|2'
 sql p "DELETE FROM orders WHERE id = 1; SELECT setval('orders_id_seq', 98)" >/dev/null
 order p salt
