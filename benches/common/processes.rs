@@ -191,13 +191,13 @@ pub async fn lower_bound(bin: &Path, template: &Path, dir: &Path, standbys: usiz
     Ok((copying + ms(began), servers))
 }
 
-/// Copies a base backup of a lab's store into `data`, and starts archive recovery there, without passwords.
+/// Copies a base backup of a lab's store into `data`, and starts archive recovery there, without passwords. Like the lab, it turns `fsync` off.
 pub async fn start_recovery(bin: &Path, store: &Path, backup: &str, data: &Path) -> Run<ServerProcess> {
     create_owned_dir(data)?;
     let mut cp = command(Path::new("/bin/cp"));
     cp.arg("-R").arg(store.join("backups").join(backup).join(".")).arg(data);
     call(cp).await?;
-    let settings = format!("restore_command = 'cp {}/wal/%f %p'\narchive_mode = off\n", store.display());
+    let settings = format!("restore_command = 'cp {}/wal/%f %p'\narchive_mode = off\nfsync = off\n", store.display());
     write_owned_file(&data.join("postgresql.auto.conf"), &settings)?;
     write_owned_file(&data.join("pg_hba.conf"), "host all all 127.0.0.1/32 trust\n")?;
     write_owned_file(&data.join("recovery.signal"), "")?;

@@ -84,8 +84,9 @@ pub(super) async fn run_own_script(
     limit: Duration,
 ) -> Result<String> {
     let command = ["env", "LC_ALL=C", "sh", "-c", script, "sh"].map(str::to_owned);
-    let argv = command.into_iter().chain(args.iter().cloned()).collect();
-    let spec = ShellSpec { argv, first_files: vec![conf::shell_passfile(&lab.passwords)], ..ShellSpec::default() };
+    let words = command.into_iter().chain(args.iter().cloned()).collect();
+    let spec =
+        ShellSpec { argv: words, first_files: vec![conf::shell_passfile(&lab.passwords)], ..ShellSpec::default() };
     let mut shell = boxed(|| lab.runtime.open_shell(node, &spec)).await?;
     drop(shell.input.send(ShellInput::End).await);
     let mut tail = Vec::new();

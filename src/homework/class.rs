@@ -159,8 +159,9 @@ fn choose_attempt(student: &mut Student, lesson: &str, rule: AttemptRule) -> u32
 }
 
 fn question_results(students: &[Student], lesson: &str) -> Vec<QuestionResults> {
-    // For each question: how many answered it, and how often each wrong choice was given.
-    let mut answers: BTreeMap<(usize, &str), (usize, BTreeMap<&str, usize>)> = BTreeMap::new();
+    /// How many answered a question, and how often each wrong choice was given.
+    type Tally<'a> = (usize, BTreeMap<&'a str, usize>);
+    let mut answers: BTreeMap<(usize, &str), Tally> = BTreeMap::new();
     for learner in students.iter().filter_map(|student| student.result_for(lesson)?.learner.as_ref()) {
         for (number, question) in learner.questions.iter().enumerate().filter(|(_, question)| !question.skipped) {
             let Some(answer) = &question.first_answer else { continue };

@@ -43,9 +43,9 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
         }
     }
     skipped.sort_by(|a, b| a.file.cmp(&b.file));
-    let shipped = lessons.shipped.iter().filter_map(|lesson| lesson.get()?.as_ref());
+    let built_in = lessons.shipped.iter().filter_map(|lesson| lesson.get()?.as_ref());
     let is_given = |lesson: &TeacherLesson| lessons.given.iter().any(|given| given.name == lesson.name);
-    let played = shipped.filter(|lesson| Grades::is_played(lesson, &files) && !is_given(lesson));
+    let played = built_in.filter(|lesson| Grades::is_played(lesson, &files) && !is_given(lesson));
     let columns: Vec<&TeacherLesson> = lessons.given.iter().chain(played).collect();
     let grades = Grades::new(&columns, files, skipped, args.attempt);
     if common.json {

@@ -116,8 +116,8 @@ impl IncidentLog {
         let rows: Vec<LaneRow> = logged.chain(added).map(row).filter(|row| !row.bars.is_empty()).collect();
         let brackets = self.brackets(&rows, incident, axis, &shown);
         let is_last = |incident: &&Incident| self.incidents.last() == Some(incident) && incident.run_end.is_none();
-        let is_past = archive.period.is_none() && self.now >= axis.period().end;
-        let unchanged_since = incident.filter(is_last).filter(|_| is_past).map(|i| i.to);
+        let has_ended = archive.period.is_none() && self.now >= axis.period().end;
+        let unchanged_since = incident.filter(is_last).filter(|_| has_ended).map(|i| i.to);
         Diagram { axis, rows, brackets, unchanged_since }
     }
 

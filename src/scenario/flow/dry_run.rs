@@ -150,7 +150,7 @@ impl DryRun {
                 self.mark_states_unknown(|node| node.name == *n && !node.is_running());
             }
             ("restore", Some(n), Some("recovering" | "paused" | "promoted")) => {
-                self.modify_node(n, |node| node.is_restored = true)
+                self.modify_node(n, |node| node.is_restored = true);
             }
             ("role", Some(n), Some("primary")) => self.assume_role(n, Role::Primary),
             ("role", Some(n), Some(_)) => self.assume_role(n, Role::Standby),

@@ -158,10 +158,11 @@ impl Script {
     /// and the copy has no solution to run.
     pub(in crate::model) fn jump_limit(&self) -> Option<(usize, &'static str)> {
         let is_answered = |at: usize| self.learner.steps.get(&at).is_some_and(|record| record.first_answer.is_some());
-        let limit = self.steps.iter().enumerate().find_map(|(at, step)| match step.kind {
-            StepKind::Task(_) => Some((at, "a task")),
-            StepKind::Ask(_) if !is_answered(at) => Some((at, "an unanswered question")),
-            _ => None,
+        let limit = self.steps.iter().enumerate().find_map(|(at, step)| {
+            if matches!(step.kind, StepKind::Task(_)) {
+                return Some((at, "a task"));
+            }
+            (matches!(step.kind, StepKind::Ask(_)) && !is_answered(at)).then_some((at, "an unanswered question"))
         });
         limit.filter(|_| self.is_student_copy)
     }
