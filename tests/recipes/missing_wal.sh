@@ -28,7 +28,7 @@ shows archive-timeout "$segment|*"
 sql p CHECKPOINT
 on s1 pg_ctl start -l "$SITE/s1/log" >/dev/null
 eventually '*has already been removed*' cat s1/log
-follow fetch-from-archive "s|'cp /archive|'cp $SITE/archive|"
+follow fetch-from-archive
 grep -q 'requested WAL segment' said || fail 'the log names no segment'
 shows fetch-from-archive 'streaming|*'
 gives s1 'SELECT count(*) FROM orders' 4
@@ -37,8 +37,7 @@ follow keep-wal
 shows keep-wal 's1|t|reserved'
 gives p 'SHOW wal_keep_size' 2GB
 
-# With --no-loop it ends with its server.
-follow receive-wal 's/--synchronous/& --no-loop/'
+follow receive-wal
 shows receive-wal '*pg_receivewal|*'
 segment=$(order streamed-at-once)
 shows receive-wal '*pg_receivewal|0*'

@@ -30,6 +30,6 @@ gives a 'SHOW max_slot_wal_keep_size' 10GB
 follow cut-over '2,$d'
 has_caught_up() { commands_of cut-over | sed -n 2,3p | type_in; }
 eventually t has_caught_up
-follow cut-over 1,3d
+follow cut-over
 shows cut-over '9 *'
 gives a 'SELECT count(*) FROM pg_replication_slots' 0

@@ -1,6 +1,7 @@
 # Plain PostgreSQL servers, made by initdb and pg_ctl in a temporary directory, and a reader who types recipes into them.
 # tests/postgres/recipes.rs runs this with a story. It defines `commands_of NAME` and `query_of NAME`, which print a recipe as it is shown.
 # PORTS has four free ports. All hosts are on 127.0.0.1, so host names become ports. /archive and /backups move into the temporary directory.
+# pg_receivewal gets --no-loop, so that it ends with its server.
 # The example of a recovery target becomes TARGET_TIME. Nothing else in a recipe is changed.
 set -eu
 SITE=$(mktemp -d)
@@ -42,7 +43,7 @@ new_server() {
 with_local_addresses() {
     sed -e "s/listen_addresses = '\*'/listen_addresses = '127.0.0.1'/" \
         -e "s/host=p,s1,s2/host=127.0.0.1,127.0.0.1,127.0.0.1 port=$PORT_p,$PORT_s1,$PORT_s2/" \
-        -e "s/-h p$/-h 127.0.0.1 -p $PORT_p/" -e "s| /archive| $SITE/archive|g" -e "s| /backups| $SITE/backups|g" \
+        -e "s/ --synchronous/& --no-loop/" -e "s/-h p$/-h 127.0.0.1 -p $PORT_p/" -e "s| /archive| $SITE/archive|g" -e "s| /backups| $SITE/backups|g" \
         -e "s/2026-01-02 03:04:05+00/${TARGET_TIME:-&}/" \
         -e "s/-h s1 /-h 127.0.0.1 -p $PORT_s1 /" \
         -e "s/host=[pa] /host=127.0.0.1 port=$PORT_p /" \
