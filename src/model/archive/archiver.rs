@@ -87,6 +87,8 @@ pub struct ArchiveActivity {
     pub(super) reported: Option<(ArchiverState, u64)>,
     /// How many segments its log has reported as restored from an archive.
     pub fetched: u64,
+    /// The newest of them. A standby restores a segment again each time it looks for more WAL.
+    pub(super) newest_fetched: Option<Segment>,
     /// Whether it has restored one since it last streamed.
     pub(super) is_fetching: bool,
 }

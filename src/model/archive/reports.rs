@@ -84,9 +84,14 @@ pub(in crate::model) fn follow_log(model: &mut ModelMut, name: &NodeName, lines:
     let restored = |line: &LogLine| {
         line.text.strip_prefix("restored log file \"")?.strip_suffix("\" from archive")?.parse::<Segment>().ok()
     };
-    let count = lines.iter().filter_map(restored).count() as u64;
-    let Some(node) = model.node_mut(name).filter(|_| count > 0) else { return };
-    node.archive.fetched += count;
+    let segments: Vec<Segment> = lines.iter().filter_map(restored).collect();
+    let Some(node) = model.node_mut(name).filter(|_| !segments.is_empty()) else { return };
+    for segment in segments {
+        if node.archive.newest_fetched < Some(segment) {
+            node.archive.newest_fetched = Some(segment);
+            node.archive.fetched += 1;
+        }
+    }
     let is_news = !std::mem::replace(&mut node.archive.is_fetching, true);
     if is_news && node.upstream.is_some() {
         model.log(Actor::Lab, Tone::Plain, format!("{name} gets WAL from the archive, by its restore_command"));

@@ -285,8 +285,9 @@ fn standby_shows_that_its_wal_comes_from_the_archive() {
     lab.assert_archive("wal_source(s1) = none");
     let line =
         LogLine { severity: "LOG".into(), text: "restored log file \"000000010000000000000004\" from archive".into() };
-    lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::Log(vec![line]))));
+    lab.msg(Msg::Observed(Observation::Node(name("s1"), NodeObservation::Log(vec![line.clone(), line]))));
     lab.assert_archive("wal_source(s1) = archive");
+    lab.assert_archive("fetched_segments(s1) = 1");
     let drawn = picture(&lab.model, &view(), (80, 24));
     assert!(drawn.contains("from archive") && !drawn.contains("disconnected"), "{drawn}");
     lab.wait_ms(2_000);
