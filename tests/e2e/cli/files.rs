@@ -97,7 +97,8 @@ fn non_regular_files_are_rejected() {
         let out = plain(words);
         assert!(out.code == 2 && out.err.contains("it is a pipe, not a regular file"), "{words:?}: {}", out.err);
     }
-    assert!(plain(&["check", &format!("{dir}/")]).err.contains("a directory, not a regular file"));
+    assert!(plain(&["play", &format!("{dir}/"), "--headless"]).err.contains("a directory, not a regular file"));
+    assert!(plain(&["check", &format!("{dir}/")]).err.contains("it has no course.toml"));
 }
 
 #[test]
