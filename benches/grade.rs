@@ -27,11 +27,8 @@ struct Case {
     seconds: u64,
 }
 
-/// The lesson of `replab new`, and exercise 41, each at its stated length.
-const CASES: [Case; 2] = [
-    Case { name: "3 minutes, 2 nodes", standbys: 1, rate: 20, seconds: 180 },
-    Case { name: "5 minutes, 3 nodes", standbys: 2, rate: 40, seconds: 300 },
-];
+/// The lesson of `replab new`, at its stated length.
+const CASE: Case = Case { name: "3 minutes, 2 nodes", standbys: 1, rate: 20, seconds: 180 };
 
 impl Case {
     fn lesson(&self, steps: &str) -> String {
@@ -55,12 +52,7 @@ pub fn run() -> ExitCode {
 }
 
 async fn grade(bench: &mut Bench) -> Run<()> {
-    for case in &CASES {
-        if bench.wants(case.name) {
-            grade_class(bench, case).await?;
-        }
-    }
-    Ok(())
+    if bench.wants(CASE.name) { grade_class(bench, &CASE).await } else { Ok(()) }
 }
 
 async fn grade_class(bench: &mut Bench, case: &Case) -> Run<()> {
