@@ -43,7 +43,7 @@ pub fn run() -> ExitCode {
 }
 
 async fn bring_up(bench: &mut Bench) -> Run<()> {
-    bench.share_time_among(2 * SIZES.len() + MESHES.len());
+    bench.share_time_among(SIZES.len() + 1 + MESHES.len());
     for (standbys, rounds, _) in SIZES {
         let case = format!("process 1+{standbys}");
         if bench.wants(&case) {
@@ -52,7 +52,9 @@ async fn bring_up(bench: &mut Bench) -> Run<()> {
     }
     for (standbys, rounds, limit) in SIZES {
         let case = format!("docker 1+{standbys}");
-        if bench.wants(&case) {
+        if bench.has_time_budget() && standbys > STEADY {
+            bench.report(&case, "left out, because one round can take minutes; name the case to run it");
+        } else if bench.wants(&case) {
             let goals = Goals { against: "bare containers", limit, by_hand: 0.4 };
             in_docker(bench, &case, standbys, rounds, &goals).await?;
         }

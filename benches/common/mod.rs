@@ -92,8 +92,12 @@ impl Bench {
         bench
     }
 
-    /// Whether this case was asked for.
+    /// Whether this case was asked for. Once the time budget is used up, it is reported as left out.
     pub fn wants(&self, case: &str) -> bool {
+        if self.budget.is_some_and(|(end, _)| Instant::now() >= end) {
+            self.report(case, "left out for lack of time; name the case to run it");
+            return false;
+        }
         self.words.is_empty() || self.words.iter().any(|word| case.contains(word.as_str()))
     }
 
