@@ -20,7 +20,7 @@ pub(super) struct PairIdentity {
 impl PairIdentity {
     /// The identity in the class at `address`; it differs between classes. Without a writable state directory it is new each time.
     pub(super) fn for_class(address: &str) -> Self {
-        // Pairs that log in to one account are told apart by the machines that they come from.
+        // Pairs that log in to one account are distinguished by the machines that they come from.
         let ssh = std::env::var("SSH_CONNECTION").unwrap_or_default();
         let machine = fnv(FNV_BASIS, ssh.split(' ').next().unwrap_or_default().as_bytes());
         let dir = paths::xdg_base_dirs().ok().map(|dirs| dirs.state.join("pairs"));
