@@ -1,7 +1,7 @@
 //! Chooses, creates and removes lab directories.
 //!
-//! When replab runs as root, servers run as another user, who must be able to reach the data. If the requested
-//! directories are inside one that is closed to that user (`/root`), a directory in `/var/tmp` is used instead.
+//! A directory in `/var/tmp` replaces a requested one in two cases. Learners type `rm -r $PGDATA` without quotes, so a shell must
+//! not split or expand the path. And when replab runs as root, servers run as another user, who must be able to reach the data.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io::{self, Write};
@@ -96,11 +96,11 @@ impl NodeDirs {
     }
 }
 
-/// Chooses and creates the directories: those requested, or one in /var/tmp if the servers' user can't reach them.
+/// Chooses and creates the directories: those requested, or one in /var/tmp if they are unusable.
 pub fn choose_and_create_dirs(requested: &Dirs, account: &OsUser) -> Result<Dirs> {
     let dirs = Dirs {
-        cache: create_reachable_dir(&requested.cache, account, "cache")?,
-        state: create_reachable_dir(&requested.state, account, "state")?,
+        cache: create_usable_dir(&requested.cache, account, "cache")?,
+        state: create_usable_dir(&requested.state, account, "state")?,
     };
     for dir in [templates_dir(&dirs), labs_dir(&dirs)] {
         create_dirs(&dir, account.parent_dir_mode()).failed(format!("create {}", dir.display()))?;
@@ -128,7 +128,7 @@ fn set_topdir_flag(_dir: &Path) {}
 /// All directories that earlier runs with the same request may have used.
 pub fn possibly_used_dirs(requested: &Dirs) -> Vec<Dirs> {
     let mut found = vec![Dirs { cache: resolve_symlinks(&requested.cache), state: resolve_symlinks(&requested.state) }];
-    if geteuid().is_root() && is_own_dir(&fallback_dir()) {
+    if is_own_dir(&fallback_dir()) {
         found.push(Dirs { cache: fallback_dir().join("cache"), state: fallback_dir().join("state") });
     }
     found
@@ -160,12 +160,25 @@ fn fallback_dir() -> PathBuf {
 
 /// The path without links, as far as it exists.
 fn resolve_symlinks(path: &Path) -> PathBuf {
-    fs::canonicalize(path).unwrap_or_else(|_| path.to_owned())
+    if let Ok(resolved) = fs::canonicalize(path) {
+        return resolved;
+    }
+    match (path.parent(), path.file_name()) {
+        (Some(parent), Some(name)) => resolve_symlinks(parent).join(name),
+        _ => path.to_owned(),
+    }
 }
 
-fn create_reachable_dir(requested: &Path, account: &OsUser, fallback_subdir: &str) -> Result<PathBuf> {
+/// Whether the path means the same without quotes: in a shell, in a connection string, in `PATH` and in `restore_command`.
+fn is_safe_unquoted(path: &Path) -> bool {
+    let is_safe = |byte: &u8| byte.is_ascii_alphanumeric() || b"/._-+".contains(byte);
+    path.as_os_str().as_encoded_bytes().iter().all(is_safe)
+}
+
+fn create_usable_dir(requested: &Path, account: &OsUser, fallback_subdir: &str) -> Result<PathBuf> {
     let requested = std::path::absolute(requested).failed(format!("create {}", requested.display()))?;
-    if !account.drops_privileges() || can_traverse_path(&requested, account).unwrap_or(false) {
+    let is_reachable = !account.drops_privileges() || can_traverse_path(&requested, account).unwrap_or(false);
+    if is_reachable && is_safe_unquoted(&resolve_symlinks(&requested)) {
         create_dirs(&requested, account.parent_dir_mode()).failed(format!("create {}", requested.display()))?;
         return Ok(resolve_symlinks(&requested));
     }
@@ -338,6 +351,24 @@ mod tests {
             fs::set_permissions(dir.path(), Permissions::from_mode(mode)).expect("set");
             assert_eq!(can_traverse_path(&below, &account).expect("looked at"), open, "{mode:o}");
         }
+    }
+
+    #[test]
+    fn only_plain_paths_are_safe_without_quotes() {
+        assert!(is_safe_unquoted(Path::new("/home/ann-2/.local/state/re_plab")));
+        for name in ["my state", "a*", "a?", "[a]", "José", "a\tb", "a\nb", "it's", "a:b", "a,b", "100%f", "$a", "a\\b"]
+        {
+            assert!(!is_safe_unquoted(&Path::new("/home").join(name)), "{name}");
+        }
+    }
+
+    #[test]
+    fn link_is_resolved_above_a_missing_directory() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let target = resolve_symlinks(dir.path()).join("my state");
+        fs::create_dir(&target).expect("created");
+        std::os::unix::fs::symlink(&target, dir.path().join("plain")).expect("linked");
+        assert_eq!(resolve_symlinks(&dir.path().join("plain/not/yet")), target.join("not/yet"));
     }
 
     #[test]

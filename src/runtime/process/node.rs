@@ -102,6 +102,11 @@ impl ProcessNode {
         (file.as_os_str().len() < SOCKET_PATH_BYTES).then_some(file)
     }
 
+    /// The value of `unix_socket_directories`; empty if the server has no socket.
+    pub(super) fn socket_dir(&self) -> String {
+        if self.socket().is_some() { self.dirs.private.display().to_string() } else { String::new() }
+    }
+
     pub(super) fn running_postmaster(&self) -> Option<Postmaster> {
         lock_ignoring_poison(&self.server).clone().filter(|server| *server.state.borrow() == NodeState::Running)
     }
@@ -233,7 +238,7 @@ impl ProcessNode {
     }
 
     fn spawn_postgres(&self) -> std::io::Result<Child> {
-        let sockets = self.socket().map(|_| quote_socket_dir(&self.dirs.private)).unwrap_or_default();
+        let sockets = self.socket_dir();
         let port = format!("port={}", self.address().port());
         let sockets = format!("unix_socket_directories={sockets}");
         let mut command =
@@ -385,13 +390,6 @@ impl ProcessNode {
         self.with_data_dir("release shared memory", tree::release_shared_memory).await?;
         Ok(guard)
     }
-}
-
-/// Quotes a directory as an item of `unix_socket_directories`, whatever characters its name has.
-pub(super) fn quote_socket_dir(dir: &Path) -> String {
-    let dir = dir.display().to_string();
-    // Only if needed: `pg_ctl restart` passes the server's arguments through a shell, which takes quotes for its own.
-    if dir.contains([',', '"']) { format!("\"{}\"", dir.replace('"', "\"\"")) } else { dir }
 }
 
 async fn wait_and_report_exit(mut child: Child, state: watch::Sender<NodeState>, name: NodeName, events: EventSender) {

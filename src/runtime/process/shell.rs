@@ -16,7 +16,7 @@ use tokio::process::{Child, ChildStdin};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::node::{ProcessNode, quote_socket_dir};
+use super::node::ProcessNode;
 use super::{ProcessErrorContext as _, job};
 use crate::runtime::shell::{SCRIPT, ShellPlace, shell_quote};
 use crate::runtime::{NodeFile, Result, Shell, ShellInput, ShellOutput, ShellSpec};
@@ -56,10 +56,9 @@ impl ProcessNode {
     /// The shell's script, and the variables that it reads.
     pub(super) fn shell_files(&self) -> [NodeFile; 2] {
         let (data, private) = (self.dirs.data.to_string_lossy(), self.dirs.private.to_string_lossy());
-        let sockets = self.socket().map(|_| quote_socket_dir(&self.dirs.private)).unwrap_or_default();
+        let sockets = self.socket_dir();
         let listen = self.address().ip().to_string();
-        // In PGHOST a comma would end the path.
-        let host = if sockets.is_empty() || private.contains(',') { listen.as_str() } else { &*private };
+        let host = if sockets.is_empty() { &listen } else { &sockets };
         let (node, port) = (&self.name, self.address().port());
         let store = self.dirs.store.to_string_lossy();
         let place = ShellPlace {

@@ -173,8 +173,7 @@ impl<'a> PendingTemplate<'a> {
         let what = "run the template's SQL";
         let short;
         let fits = self.sockets.as_os_str().len() + "/.s.PGSQL.5432".len() < node::SOCKET_PATH_BYTES;
-        // In psql's `-h`, a comma would end the path.
-        let sockets = if fits && !self.sockets.to_string_lossy().contains(',') {
+        let sockets = if fits {
             &self.sockets
         } else {
             short = tempfile::Builder::new().prefix("replab-").tempdir().failed(what)?;
@@ -193,7 +192,7 @@ impl<'a> PendingTemplate<'a> {
     }
 
     fn start_temporary_server(&self, socket_dir: &Path) -> io::Result<Child> {
-        let sockets = format!("unix_socket_directories={}", node::quote_socket_dir(socket_dir));
+        let sockets = format!("unix_socket_directories=\"{}\"", socket_dir.to_string_lossy().replace('"', "\"\""));
         let alone = ["listen_addresses=", "port=5432", "fsync=off", "synchronous_standby_names=", "archive_mode=off"];
         let mut command = self.machine.postgres_command(&self.data, &[&alone[..], &[&sockets]].concat());
         let log = fs::File::create(self.dir.join("log"))?;
