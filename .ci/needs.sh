@@ -11,6 +11,8 @@ ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || has initdb || missing+=(p
 has ip || missing+=(iproute2)
 # Runs the clusters that `replab eject` writes.
 docker compose version >/dev/null 2>&1 || has docker-compose || missing+=(docker-compose)
+# The pager of the official image, for a test of the shell pane.
+has less || missing+=(less)
 # Plays the pages, in the extended suite.
 has chromium || missing+=(chromium fonts-dejavu-core)
 

@@ -8,7 +8,27 @@ real() {
   PATH=$programs:${PATH#*"$private/.bin:"} command -v "$1"
 }
 
+# Whether the process with this id is the node's server.
+is_server() {
+  if [ -d /proc/self ]; then
+    read -r name <"/proc/$1/comm" && [ "$name" = postgres ] && [ "/proc/$1/cwd" -ef "$data" ]
+  else
+    ps -o comm= -p "$1" | grep -q postgres
+  fi
+}
+
+# A killed server leaves its lock files. If another process has its id by now, PostgreSQL refuses to start, and pg_ctl signals that process.
+remove_stale_locks() {
+  for lock in "$data/postmaster.pid" "$sockets/.s.PGSQL.$port.lock"; do
+    read -r pid <"$lock" || continue
+    # A server in single-user mode writes a negative id.
+    pid=${pid#-}
+    if kill -0 "$pid" && ! is_server "$pid"; then rm -f "$lock"; fi
+  done
+} 2>/dev/null
+
 run_pg_ctl() {
+  remove_stale_locks
   starts=
   for word; do
     case $word in start | restart) starts=1 ;; esac
@@ -23,6 +43,7 @@ run_pg_ctl() {
 }
 
 run_postgres() {
+  remove_stale_locks
   dir=$PGDATA previous=
   for word; do
     case $word in -D?*) dir=${word#-D} ;; esac
@@ -52,6 +73,12 @@ run_postgres() {
   exec "$@"
 }
 
+# After a crash it starts a server in single-user mode.
+run_pg_rewind() {
+  remove_stale_locks
+  exec "$(real pg_rewind)" "$@"
+}
+
 # The superuser has the name of the lab's schema, so by default its new tables would go there.
 run_psql() {
   PGOPTIONS="-c search_path=public,replab ${PGOPTIONS-}" exec "$(real psql)" "$@"
@@ -73,12 +100,12 @@ run_edit() {
   exit 1
 }
 
-case ${0##*/} in pg_ctl | postgres | psql | edit) "run_${0##*/}" "$@" ;; esac
+case ${0##*/} in pg_ctl | postgres | pg_rewind | psql | edit) "run_${0##*/}" "$@" ;; esac
 
 umask 077
 if [ ! -x "$private/.bin/edit" ]; then
   mkdir -p "$private/.bin" && chmod 700 "$0" || exit 125
-  for name in pg_ctl postgres psql edit; do
+  for name in pg_ctl postgres pg_rewind psql edit; do
     ln -s ../.shell.sh "$private/.bin/$name" 2>/dev/null
   done
 fi
@@ -90,13 +117,15 @@ cd "$private" || exit 125
 if [ -t 0 ] && [ -n "${REPLAB_SIZE-}" ]; then
   # An engine sets the size only after the start, and an image knows few kinds of terminals.
   stty cols "${REPLAB_SIZE% *}" rows "${REPLAB_SIZE#* }"
-  tput longname >/dev/null 2>&1 || export TERM=xterm-256color
+  if command -v tput >/dev/null && ! tput longname >/dev/null 2>&1; then export TERM=xterm-256color; fi
   unset REPLAB_SIZE
 fi
 [ $# = 0 ] || exec "$@"
 [ -t 0 ] || exec sh
 # In a small pane psql would page an answer of three rows. An empty value turns its pager off.
 case $(stty size) in ?\ * | 1?\ *) export PSQL_PAGER= ;; esac
+# `less` leaves its text on the screen, ends at once if that fits, and otherwise says how to quit.
+export LESS='-FXPsSpace shows more, q quits'
 export PS1="$node\$ " BASH_SILENCE_DEPRECATION_WARNING=1
 command -v bash >/dev/null && exec bash --norc -i
 exec sh -i

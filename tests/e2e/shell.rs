@@ -1,7 +1,9 @@
 //! `replab shell` and the command `shell`, on real servers: what is done by hand works, and the lab still controls the node.
 
 use std::collections::BTreeSet;
+use std::fs::Permissions;
 use std::io::Write as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
@@ -33,6 +35,7 @@ macro_rules! on_both_runtimes {
 on_both_runtimes! {
     server_started_by_hand_obeys_the_lab;
     terminal_has_job_control_and_outlives_the_server;
+    lock_files_with_a_reused_process_id_do_not_block_a_start;
     #[ignore = "long: the extended suite runs it"]
     standby_failover_and_rewind_by_hand;
     #[ignore = "long: the extended suite runs it"]
@@ -126,6 +129,50 @@ fn server_started_by_hand_obeys_the_lab(env: &TestEnv) {
 
     lab.terminate(Signal::TERM);
     env.assert_gone(&BTreeSet::from([lab.lab.clone()]));
+}
+
+fn lock_files_with_a_reused_process_id_do_not_block_a_start(env: &TestEnv) {
+    // The lock files of a killed server, whose id now belongs to a `sleep`.
+    const REUSE_ID: &str = r"sleep 600 >/dev/null 2>&1 & echo $! >~/other
+        for lock in $PGDATA/postmaster.pid ${PGHOST}/.s.PGSQL.$PGPORT.lock; do printf '%s\n' $! $PGDATA >$lock; done";
+    let _lab = BackgroundLab::start(env, &["--standbys", "1"]);
+    let rewind = r#"pg_rewind -D $PGDATA --source-server "host=$P_HOST port=$P_PORT"; pg_ctl start"#;
+    for start in ["pg_ctl start", "pg_ctl restart", "postgres >/dev/null 2>&1 &", rewind] {
+        order(env, "kill s1");
+        let lock_is_kept = "until pg_isready -q; do sleep 0.1; done; pg_ctl status; kill $(cat ~/other)";
+        sh(env, "s1", &format!("{REUSE_ID}\n{start}\n{lock_is_kept}"));
+    }
+}
+
+/// Learners type `rm -r $PGDATA`. Split at its space, the path would name the directory `my`.
+#[test]
+fn paths_in_a_shell_are_safe_without_quotes() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let precious = env.path().join("my");
+    std::fs::create_dir(&precious).unwrap();
+    std::fs::set_permissions(&precious, Permissions::from_mode(0o777)).unwrap();
+    std::fs::write(precious.join("keep.txt"), "mine").unwrap();
+    for name in ["my state", "m*", "José"] {
+        let home = env.path().join(name);
+        let replab = |words: &[&str]| {
+            let mut command = env.replab(words);
+            command.env("HOME", &home).env_remove("XDG_STATE_HOME").env("XDG_CACHE_HOME", home.join("ca che"));
+            command
+        };
+        let mut lab = BackgroundLab::spawn(&env, &mut replab(&["up", "--headless", "--standbys", "1"]));
+        let sh =
+            |script: &str| succeeded(script, &replab(&["shell", "s1", "--", "sh", "-ec", script]).output().unwrap());
+
+        let paths = sh("printf '%s\\n' $PGDATA $ARCHIVE $BACKUPS $HOME $PGPASSFILE $PGHOST");
+        let is_plain = |path: &str| path.starts_with('/') && path.is_ascii() && !path.contains('*');
+        assert!(paths.lines().count() == 6 && paths.lines().all(is_plain), "{name}: {paths}");
+        sh(r#"pg_ctl stop; rm -r $PGDATA; test ! -e "$PGDATA""#);
+        assert!(precious.join("keep.txt").exists(), "{name}");
+
+        lab.terminate(Signal::KILL);
+        succeeded("clean", &replab(&["clean", &lab.lab]).output().unwrap());
+        env.assert_gone(&BTreeSet::from([lab.lab.clone()]));
+    }
 }
 
 fn terminal_has_job_control_and_outlives_the_server(env: &TestEnv) {

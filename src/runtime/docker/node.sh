@@ -1,5 +1,5 @@
 # The first process of a replab node. If a job file exists, the job runs once instead of the server. Nothing else runs in a
-# container that has just started, so a postmaster.pid left by a kill is stale; another process may have its id by now,
+# container that has just started, so the lock files left by a kill are stale; another process may have their id by now,
 # and would be taken for a running server.
 # These settings avoid opening locale and time zone files: on a layered file system each lookup can read a whole
 # directory. Messages are in English regardless (the template's lc_messages).
@@ -39,7 +39,7 @@ is_attended() {
 end_node() {
   is_attended || exit "$code"
   # Without inotify tail polls, by default once a second. Not every tail takes a fraction.
-  { tail -s 0.1 -n +1 -f /replab/private/server.log || tail -n +1 -f /replab/private/server.log; } >&2 &
+  { tail -s 0.1 -n +1 -f /replab/private/server.log 2>/dev/null || tail -n +1 -f /replab/private/server.log; } >&2 &
   while is_attended || find_process /replab/data/postmaster.pid postgres; do
     sleep 1 &
     wait $!
@@ -48,7 +48,6 @@ end_node() {
 }
 run_node() {
   [ -d /replab/store/backups ] || mkdir -p /replab/store/wal /replab/store/backups
-  [ ! -e /replab/data/postmaster.pid ] || rm -f /replab/data/postmaster.pid
   forward_signals
   postgres "$@" </dev/null &
   server=$!
@@ -70,9 +69,12 @@ serve() {
   trap '' INT
   echo "ended $code"
 }
+for lock in /replab/data/postmaster.pid /replab/private/.s.PGSQL.5432.lock; do
+  [ ! -e "$lock" ] || rm -f "$lock" || exit 126
+done
 if [ -s /replab/held ]; then
   read -r mark </replab/held
-  rm -f /replab/held /replab/data/postmaster.pid || exit 126
+  rm -f /replab/held || exit 126
   # Started for a shell, without a server.
   if [ "$mark" = idle ]; then
     forward_signals
@@ -95,7 +97,7 @@ if [ -s /replab/held ]; then
   done
 fi
 if [ -s /replab/job ]; then
-  mv /replab/job /replab/job.taken && rm -f /replab/data/postmaster.pid || exit 126
+  mv /replab/job /replab/job.taken || exit 126
   exec /bin/sh /replab/job.taken >/replab/job.out 2>&1 </dev/null
 fi
 # A copy of the template first receives its own files through standard input: the engine takes an eighth of a second to

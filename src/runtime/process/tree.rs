@@ -32,15 +32,20 @@ impl Process {
     /// The process with this id, if it is alive.
     pub fn with_id(pid: i32) -> Option<Self> {
         if cfg!(target_os = "linux") {
-            from_proc(pid)
-        } else {
-            list_processes_from_ps().into_iter().find(|one| one.pid == pid)
+            return from_proc(pid);
         }
+        if !is_pid_in_use(pid) {
+            return None;
+        }
+        list_processes_from_ps(&["-p", &pid.to_string()]).pop()
     }
 
-    /// Whether this same process still runs.
+    /// Whether this same process still runs. It is polled, so it runs no program and doesn't block.
     pub fn is_alive(&self) -> bool {
-        Self::with_id(self.pid).is_some_and(|now| now.stat.start == self.stat.start)
+        if !cfg!(target_os = "linux") {
+            return is_pid_in_use(self.pid);
+        }
+        from_proc(self.pid).is_some_and(|now| now.stat.start == self.stat.start)
     }
 
     fn is_stopped(&self) -> bool {
@@ -51,6 +56,11 @@ impl Process {
     pub fn try_signal(&self, signal: Signal) -> bool {
         Pid::from_raw(self.pid).is_some_and(|pid| send(pid, self, signal))
     }
+}
+
+/// Whether any process has this id. One that has ended counts until its parent has waited for it.
+fn is_pid_in_use(pid: i32) -> bool {
+    Pid::from_raw(pid).is_some_and(|pid| test_kill_process(pid) != Err(rustix::io::Errno::SRCH))
 }
 
 /// Sends through a pidfd, so that the id can't be reused between the check and the signal.
@@ -75,7 +85,7 @@ fn send(pid: Pid, _process: &Process, signal: Signal) -> bool {
 
 /// All processes in this data directory and their descendants, the postmaster first.
 pub fn processes_in_data_dir(data_dir: &Path) -> Vec<Process> {
-    let all = if cfg!(target_os = "linux") { list_processes_from_proc() } else { list_processes_from_ps() };
+    let all = if cfg!(target_os = "linux") { list_processes_from_proc() } else { list_processes_from_ps(&["-A"]) };
     let mut inside: BTreeSet<i32> = all
         .iter()
         .filter(|one| is_postgres_program(&one.stat.name) && has_working_dir(one.pid, data_dir))
@@ -129,9 +139,9 @@ fn from_proc(pid: i32) -> Option<Process> {
     ProcStat::read_if_alive(pid).map(|stat| Process { pid, stat })
 }
 
-/// For systems without /proc: `ps`, which reports no start time that could be compared.
-fn list_processes_from_ps() -> Vec<Process> {
-    let output = Command::new("ps").args(["-A", "-o", "pid=,ppid=,stat=,comm="]).output();
+/// For systems without /proc: `ps`, which reports no start time that could be compared. `selection` has its options that choose processes.
+fn list_processes_from_ps(selection: &[&str]) -> Vec<Process> {
+    let output = Command::new("ps").args(selection).args(["-o", "pid=,ppid=,stat=,comm="]).output();
     let text = output.map(|out| String::from_utf8_lossy(&out.stdout).into_owned()).unwrap_or_default();
     let read = |line: &str| {
         let mut fields = line.split_whitespace();
@@ -317,8 +327,7 @@ fn has_row_with_cells(table: &str, cells: &[(usize, &str)]) -> bool {
 /// start. Call it only when no process works there.
 pub fn clear_stale_lock(data_dir: &Path) {
     let Some(lock) = read_postmaster_pid(data_dir) else { return };
-    // A killed server that its parent hasn't waited for counts, too.
-    if Pid::from_raw(lock.pid).is_some_and(|pid| test_kill_process(pid) != Err(rustix::io::Errno::SRCH))
+    if is_pid_in_use(lock.pid)
         && processes_in_data_dir(data_dir).is_empty()
         && let Err(error) = fs::remove_file(data_dir.join("postmaster.pid"))
     {
@@ -345,6 +354,18 @@ mod tests {
         assert!(processes_in_data_dir(dir.path()).is_empty());
         assert!(try_kill_all(dir.path(), Duration::ZERO));
         assert!(!try_freeze_all(dir.path(), Duration::ZERO));
+    }
+
+    #[test]
+    fn process_is_found_without_listing_all() {
+        let mut child = Command::new("sleep").arg("60").spawn().expect("started");
+        let pid = child.id().cast_signed();
+        let listed = list_processes_from_ps(&["-p", &pid.to_string()]);
+        let was_in_use = is_pid_in_use(pid);
+        child.kill().expect("killed");
+        child.wait().expect("ended");
+        assert_eq!(listed.iter().map(|one| one.pid).collect::<Vec<_>>(), [pid]);
+        assert!(was_in_use && !is_pid_in_use(pid));
     }
 
     #[test]
