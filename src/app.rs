@@ -1,14 +1,18 @@
 //! The entry point: parses the command line, opens a lab and runs its message loop, in the TUI or headless.
 
 use std::io::IsTerminal;
+use std::panic::AssertUnwindSafe;
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use clap::FromArgMatches as _;
 use color_eyre::eyre::{Result, eyre};
+use futures_util::FutureExt as _;
 use tokio_util::task::TaskTracker;
 
 use crate::cli::{CleanArgs, Cli, CliCommand, EarlyExit, GlobalOptions, ImageCommand, UsageError, exit};
+use crate::drive::{self, Context};
 use crate::keys::{self, QuitMode};
 use crate::model::lab::journal::Tone;
 use crate::model::nodes::topology::Topology;
@@ -288,6 +292,10 @@ async fn open_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mode: &RunM
     if let Some(address) = mode.classroom.apply_share_and_join_options(common).await.map_err(UsageError)? {
         print::print_message(&address)?;
     }
+    let notice = if mode.quiet { None } else { clean::describe_abandoned_servers().await };
+    if let Some(notice) = &notice {
+        print::print_message(notice)?;
+    }
     let (mut ended, probes) = (signals::install_shutdown_handlers(), TaskTracker::new());
     let shown = async {
         let found = setup::find_runtime(common, spec.needs, &probes);
@@ -295,7 +303,7 @@ async fn open_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mode: &RunM
         let lesson = spec.script.as_ref().map(|script| script.name.as_str());
         let (runtime, info) = found.map_err(|why| setup::offer_recording(why, lesson))?;
         // Boxed: the futures of a lab are nested too deeply for the compiler.
-        Box::pin(Launch { common, mode, spec, info, ended }.run_on(runtime)).await
+        Box::pin(Launch { common, mode, spec, info, notice, ended }.run_on(runtime)).await
     };
     // A signal, a lost terminal or a closed pipe ends the lab with its own exit code, and is no error.
     shown.await.or_else(|why| why.downcast().map(|EarlyExit(code)| (code, NextScreen::Nothing)))
@@ -307,12 +315,14 @@ struct Launch<'a> {
     mode: &'a RunMode,
     spec: LabSpec,
     info: RuntimeInfo,
+    /// A line that was printed before the screen opened, and that the screen repeats.
+    notice: Option<String>,
     ended: ShutdownSignal,
 }
 
 impl Launch<'_> {
     async fn run_on(self, runtime: impl Runtime) -> Result<LabOutcome> {
-        let Self { common, mode, spec, info, mut ended } = self;
+        let Self { common, mode, spec, info, notice, mut ended } = self;
         let major = versions::major_of(&runtime.postgres_version()).unwrap_or(POSTGRES);
         let opening = spec.to_lab_config(common, &info, major, !mode.headless);
         let seed = if let Purpose::Chaos(options) = &spec.purpose { Some(options.chaos.seed) } else { None };
@@ -335,6 +345,7 @@ impl Launch<'_> {
         {
             print::print_message(&format!("replab do and replab notes can't reach this lab: {why}"))?;
         }
+        let context = Arc::clone(&session.context);
         let shown = async {
             match (spec.purpose, spec.topology.primary()) {
                 (Purpose::Chaos(options), _) => {
@@ -352,19 +363,34 @@ impl Launch<'_> {
             if mode.headless {
                 return Ok((headless::run_lab_to_end(session, mode, &mut ended).await?, NextScreen::Nothing));
             }
-            run_lab_on_screen(common, session, mode, &mut ended).await
+            run_lab_on_screen(common, session, mode, notice, &mut ended).await
         };
-        print::with_queued_output(shown, signals::install_shutdown_handlers()).await
+        print::with_queued_output(remove_lab_on_panic(&context, shown), signals::install_shutdown_handlers()).await
     }
+}
+
+/// Runs a lab. A panic unwinds past the code that closes it, so the lab is removed here.
+async fn remove_lab_on_panic<R: Runtime>(
+    context: &Arc<Context<R>>,
+    run: impl Future<Output = Result<LabOutcome>>,
+) -> Result<LabOutcome> {
+    if let Ok(outcome) = AssertUnwindSafe(run).catch_unwind().await {
+        return outcome;
+    }
+    if let Err(why) = drive::tear_down_lab(context).await {
+        print::print_message(&format!("{why}; `replab clean` removes what is left"))?;
+    }
+    Err(EarlyExit(panics::EXIT_CODE).into())
 }
 
 async fn run_lab_on_screen<R: Runtime>(
     common: &GlobalOptions,
     mut session: LabSession<R>,
     mode: &RunMode,
+    notice: Option<String>,
     ended: &mut ShutdownSignal,
 ) -> Result<LabOutcome> {
-    let quit = terminal::show_lab_until_quit(common, mode, &mut session, ended).await;
+    let quit = terminal::show_lab_until_quit(common, mode, &mut session, notice, ended).await;
     let verified = headless::verify_for_reports(&mut session, mode).await;
     let report = Report::from_lab(&session.lab);
     // A user who chose to destroy the lab overrides --keep.

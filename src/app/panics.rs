@@ -1,7 +1,9 @@
-//! The optional log file, and the panic hook: any panic ends the program, even in a detached task.
+//! The optional log file, and the panic hook: any panic ends the program, even in a detached task, unless it is contained.
 
+use std::cell::Cell;
 use std::fs::OpenOptions;
 use std::io::IsTerminal;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{LazyLock, Mutex};
 
 use color_eyre::config::{HookBuilder, Theme};
@@ -12,8 +14,20 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Layer as _, fmt};
 
 use crate::app::paths;
+use crate::model::lock_ignoring_poison;
+
+/// The exit code after a panic, as of any Rust program.
+pub const EXIT_CODE: u8 = 101;
+
+/// What must run before a panic is printed.
+type BeforeReport = Box<dyn Fn() + Send>;
 
 static PANICKED: LazyLock<CancellationToken> = LazyLock::new(CancellationToken::new);
+static BEFORE_REPORT: Mutex<Option<BeforeReport>> = Mutex::new(None);
+
+thread_local! {
+    static IS_CONTAINED: Cell<bool> = const { Cell::new(false) };
+}
 
 /// Installs the panic hook (coloured only on a colour terminal) and the logger.
 pub fn install_panic_hook_and_logger() {
@@ -23,10 +37,35 @@ pub fn install_panic_hook_and_logger() {
     let (panic_hook, _) = HookBuilder::default().theme(theme).display_env_section(false).into_hooks();
     let hook = panic_hook.into_panic_hook();
     std::panic::set_hook(Box::new(move |info| {
+        if IS_CONTAINED.get() {
+            return tracing::error!(%info, "a contained panic");
+        }
+        let before_report = lock_ignoring_poison(&BEFORE_REPORT).take();
+        if let Some(run) = before_report {
+            run();
+        }
         hook(info);
         PANICKED.cancel();
     }));
     init_logging();
+}
+
+/// Sets what runs before a panic is printed, or removes it. Unlike `std::panic::set_hook`, it may be called during a panic.
+pub fn set_before_report(run: Option<BeforeReport>) {
+    *lock_ignoring_poison(&BEFORE_REPORT) = run;
+}
+
+/// Runs work whose panic must not end the program. None if it panicked: the caller must discard what it was changing.
+pub fn contain<T>(work: impl FnOnce() -> T) -> Option<T> {
+    IS_CONTAINED.set(true);
+    let result = catch_unwind(AssertUnwindSafe(work));
+    IS_CONTAINED.set(false);
+    result.ok()
+}
+
+/// For tests of the cleanup: a debug build panics here if `REPLAB_PANIC_AT` names this site.
+pub fn inject_if_requested(site: &str) {
+    debug_assert!(std::env::var_os("REPLAB_PANIC_AT").is_none_or(|wanted| wanted != site), "injected at {site}");
 }
 
 /// Waits for a panic.

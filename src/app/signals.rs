@@ -43,7 +43,7 @@ pub fn install_shutdown_handlers() -> ShutdownSignal {
     Box::pin(async move {
         tokio::select! {
             code = signalled => code,
-            () = crate::app::panics::wait_for_panic() => 101,
+            () = crate::app::panics::wait_for_panic() => crate::app::panics::EXIT_CODE,
         }
     })
 }

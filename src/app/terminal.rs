@@ -79,16 +79,20 @@ pub async fn choose_from_start_menu(
     }
 }
 
-/// Shows a lab until the user leaves it.
+/// Shows a lab until the user leaves it. The `notice` stays until the first key.
 pub async fn show_lab_until_quit<R: Runtime>(
     common: &GlobalOptions,
     mode: &RunMode,
     session: &mut LabSession<R>,
+    notice: Option<String>,
     ended: &mut ShutdownSignal,
 ) -> Result<QuitMode> {
     let course = common.open_course()?;
     let mut screen = Screen::enter(common)?;
     (screen.view.keep, screen.view.class) = (mode.keep, mode.class.clone());
+    if let Some(notice) = notice {
+        screen.view.show_toast(Tone::Warn, notice);
+    }
     session.projector = Some(Projector { class: mode.class.clone(), ..Projector::default() });
     let mut live = LiveScreen { screen, session, past: None };
     let mut clock = interval(TICK);

@@ -64,7 +64,7 @@ pub use builds::{BUILD, abandoned_builds, remove_build};
 pub use connection::Engine;
 pub use freezer::{CHECK as FREEZER_CHECK, cannot_freeze_message, probe_freeze_refusal};
 pub use image::{Image, ImageChoice, find_image};
-pub use leftovers::{list_cached_images, list_leftovers, remove};
+pub use leftovers::{has_running_containers, list_cached_images, list_leftovers, remove};
 pub use pull::pull;
 pub use recipe::{build, build_command_if_possible, why_image_cannot_be_built};
 pub use relay_mode::{NO_PORTS, NO_ROUTE, RelayMode};

@@ -6,7 +6,7 @@ use std::fmt;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
-use ratatui::style::{Color, Style};
+use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::Span;
 use ratatui::widgets::{Borders, Widget};
 use tui_term::widget::{Cursor, PseudoTerminal};
@@ -85,17 +85,11 @@ impl ShellScreen {
             return false;
         }
         self.scroll_back(isize::MIN);
-        // vt100 drops the bottom rows, which have the prompt: scroll first.
-        let excess = (self.terminal().cursor_position().0 + 1).saturating_sub(rows);
-        if excess > 0 {
-            self.parser.process(format!("\x1b[{excess}S\x1b[{excess}A").as_bytes());
-        }
-        // It also keeps the left half of a wide character at the new edge, and fails on it later: erase those.
-        for row in 0..rows {
-            if self.terminal().cell(row, columns - 1).is_some_and(vt100::Cell::is_wide) {
-                self.parser.process(format!("\x1b7\x1b[{};{columns}H\x1b[X\x1b8", row + 1).as_bytes());
-            }
-        }
+        // The shell's parser may be in the middle of an escape sequence, so another one prepares the screen.
+        let mut helper = vt100::Parser::default();
+        std::mem::swap(helper.screen_mut(), self.parser.screen_mut());
+        prepare_to_shrink(&mut helper, columns, rows);
+        std::mem::swap(helper.screen_mut(), self.parser.screen_mut());
         self.parser.screen_mut().set_size(rows, columns);
         true
     }
@@ -104,6 +98,29 @@ impl ShellScreen {
     pub fn scroll_back(&mut self, lines: isize) {
         let offset = self.terminal().scrollback().saturating_add_signed(lines);
         self.parser.screen_mut().set_scrollback(offset);
+    }
+}
+
+/// Works around two faults of vt100's `set_size`, on the normal screen and on the alternate one.
+fn prepare_to_shrink(parser: &mut vt100::Parser, columns: u16, rows: u16) {
+    for _ in 0..2 {
+        // It keeps the left half of a wide character at the new edge, and panics on it later.
+        let (cursor_row, cursor_column) = parser.screen().cursor_position();
+        for row in 0..parser.screen().size().0 {
+            if parser.screen().cell(row, columns - 1).is_some_and(vt100::Cell::is_wide) {
+                parser.process(format!("\x1b[{}d\x1b[{columns}G\x1b[X", row + 1).as_bytes());
+                parser.process(format!("\x1b[{}d\x1b[{}G", cursor_row + 1, cursor_column + 1).as_bytes());
+            }
+        }
+
+        // It drops the bottom rows, which have the prompt.
+        let excess = (cursor_row + 1).saturating_sub(rows);
+        if excess > 0 {
+            parser.process(format!("\x1b[{excess}S\x1b[{excess}A").as_bytes());
+        }
+
+        let to_other_screen = if parser.screen().alternate_screen() { b"\x1b[?47l" } else { b"\x1b[?47h" };
+        parser.process(to_other_screen);
     }
 }
 
@@ -228,6 +245,10 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
         if let Some(cell) = whole.cell((at.x - inside.x, at.y - inside.y + first)) {
             buf[at] = cell.clone();
             buf[at].set_fg(or_theme(cell.fg, theme.base.fg)).set_bg(or_theme(cell.bg, theme.base.bg));
+            // On the pane's type of terminal, the code for italics means highlighted.
+            if cell.modifier.contains(Modifier::ITALIC) {
+                buf[at].set_style(Style::new().not_italic().reversed());
+            }
         }
     }
 }

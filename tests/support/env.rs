@@ -84,6 +84,15 @@ impl TestEnv {
         backend.is_available().then(|| Self::prepared(backend))
     }
 
+    /// Like [`Self::on`], for a test that sets `REPLAB_PANIC_AT`.
+    pub fn with_panics(backend: Backend) -> Option<Self> {
+        if !cfg!(debug_assertions) {
+            super::skip::skip_even_on_ci("only a debug build injects panics");
+            return None;
+        }
+        Self::on(backend)
+    }
+
     /// Creates an environment for a backend known to be available.
     pub fn prepared(backend: Backend) -> Self {
         let dir = tempfile::Builder::new().prefix("replab-e2e-").tempdir().unwrap();

@@ -357,11 +357,18 @@ impl Terminal {
     /// Waits for the end; the exit code. A terminal that doesn't read does so only after that.
     #[track_caller]
     pub fn exit(&mut self) -> u32 {
+        let code = self.exit_after_panic();
+        assert!(!self.text().contains("panicked"), "{}", self.text());
+        code
+    }
+
+    /// Like [`Self::exit`], but the program may have panicked.
+    #[track_caller]
+    pub fn exit_after_panic(&mut self) -> u32 {
         let Ok(status) = self.exit.recv_timeout(DEADLINE) else { panic!("it doesn't end:\n{}", self.text()) };
         self.over = true;
         self.resume_reading();
         self.until_ended();
-        assert!(!self.text().contains("panicked"), "{}", self.text());
         if status.signal().is_some() { 255 } else { status.exit_code() }
     }
 

@@ -34,6 +34,31 @@ pub fn filter_orphaned(all: &[Leftover]) -> Vec<&Leftover> {
     all.iter().filter(|l| !l.alive && l.owner.as_ref().is_some_and(|o| o.uid == me)).collect()
 }
 
+/// A line for the start of a lab, if servers of earlier labs are still running.
+pub async fn describe_abandoned_servers() -> Option<String> {
+    let on_disk = find_leftovers(None).await.ok()?;
+    let mut running_labs = BTreeSet::new();
+    for left in filter_orphaned(&on_disk) {
+        let Some(owner) = &left.owner else { continue };
+        // A killed lab leaves its socket, so an ordinary start asks no engine.
+        if left.kind == process_clean::TREE || (left.kind == socket::KIND && has_running_containers(&owner.lab).await) {
+            running_labs.insert(&owner.lab);
+        }
+    }
+
+    let labs = match running_labs.len() {
+        0 => return None,
+        1 => "an earlier lab".to_owned(),
+        count => format!("{count} earlier labs"),
+    };
+    Some(format!("servers of {labs} are still running; `replab clean` removes them"))
+}
+
+async fn has_running_containers(lab: &str) -> bool {
+    let Ok(Some(engine)) = Engine::connect_if_any().await else { return false };
+    docker::has_running_containers(&engine, lab).await.unwrap_or(false)
+}
+
 /// An engine may still be executing a killed lab's last requests. Cleanup is complete only if a scan this much later finds nothing.
 const ENGINE_RESCAN_DELAY: Duration = Duration::from_secs(1);
 

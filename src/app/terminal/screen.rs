@@ -15,6 +15,7 @@ use ratatui::layout::Rect;
 use ratatui::{Frame, Terminal};
 
 use crate::app::cmd::eject;
+use crate::app::panics;
 use crate::app::signals::{self, ShutdownSignal};
 use crate::app::terminal::inputs::{InputEvent, InputReader};
 use crate::app::terminal::shells::Shells;
@@ -48,11 +49,8 @@ impl Screen {
         // Under NO_COLOR crossterm drops bold and reverse too; the screen omits its colours itself.
         crossterm::style::force_color_output(true);
         let tty = Tty::open().wrap_err("can't open the terminal")?;
-        let (hook, panic_tty) = (std::panic::take_hook(), tty.clone());
-        std::panic::set_hook(Box::new(move |info| {
-            restore_terminal(&panic_tty, "");
-            hook(info);
-        }));
+        let panic_tty = tty.clone();
+        panics::set_before_report(Some(Box::new(move || restore_terminal(&panic_tty, ""))));
         set_up_terminal(&tty).wrap_err("can't set up the terminal")?;
         let terminal = Terminal::new(CrosstermBackend::new(BufWriter::new(tty.clone())))?;
         let (view, inputs, jobs) = (view_from_options(common), InputReader::start(), JobControl::start());
@@ -141,6 +139,7 @@ impl Screen {
 
     /// Passes a key to the lab's view, and handles the intents that need no running lab. Returns any other intent.
     pub fn handle_key(&mut self, lab: &Lab, input: KeyInput) -> Result<Option<Intent>> {
+        panics::inject_if_requested("key");
         match self.view.handle_input(lab, input) {
             Some(Intent::Redraw) => self.redraw().or(Err(HANGUP))?,
             Some(Intent::Copy(text)) => execute!(self.tty, CopyToClipboard::to_clipboard_from(text))?,
@@ -173,8 +172,11 @@ impl Screen {
 
 impl Drop for Screen {
     fn drop(&mut self) {
-        let _hook = std::panic::take_hook();
-        restore_terminal(&self.tty, "");
+        panics::set_before_report(None);
+        // After a panic the terminal is restored already, and the cursor is below the report.
+        if !std::thread::panicking() {
+            restore_terminal(&self.tty, "");
+        }
         self.tty.close();
     }
 }

@@ -10,6 +10,7 @@ use tokio::process::Child;
 use tokio::sync::{mpsc, watch};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::app::panics;
 use crate::app::terminal::inputs::InputEvent;
 use crate::app::terminal::shell_keys::{self, ShellInput};
 use crate::model::{Lab, NodeName};
@@ -92,13 +93,25 @@ impl Shells {
         if self.lesson_scroll != 0 {
             view.scroll_lesson(lab, std::mem::take(&mut self.lesson_scroll));
         }
-        if let (Some(size), Some(node)) = (view.focused_shell_size(lab), view.shell.shown.clone())
-            && let Some(screen) = view.shell.screen_mut(&node)
-            && screen.resize(size)
+        let Some(size) = view.focused_shell_size(lab) else { return };
+        let Some(node) = view.shell.shown.clone() else { return };
+        let Some(screen) = view.shell.screen_mut(&node) else { return };
+        if self.emulate(screen, |screen| screen.resize(size)) == Some(true)
             && let Some(shell) = self.running.get(&node)
         {
             shell.size.send_replace(size_of_screen(screen));
         }
+    }
+
+    /// Changes a screen. A panic of the emulator ends only that shell, and gives None.
+    fn emulate<T>(&mut self, screen: &mut ShellScreen, change: impl FnOnce(&mut ShellScreen) -> T) -> Option<T> {
+        let result = panics::contain(|| change(screen));
+        if result.is_none() {
+            self.running.remove(&screen.node);
+            *screen = ShellScreen::new(screen.node.clone());
+            screen.ended = Some("ended (the terminal emulator failed)".to_owned());
+        }
+        result
     }
 
     /// Passes an input to the shell that has the keys. Returns false if none has, or if the input is for the lab.
@@ -135,7 +148,14 @@ impl Shells {
         let Some((node, event)) = self.events.recv().await else { return };
         let Some(screen) = view.shell.screen_mut(&node) else { return };
         match event {
-            ShellEvent::Output(bytes) => self.send(&node, screen.process_output(&bytes)),
+            _ if screen.ended.is_some() => {}
+            ShellEvent::Output(bytes) => {
+                let reply = self.emulate(screen, |screen| {
+                    panics::inject_if_requested("emulator");
+                    screen.process_output(&bytes)
+                });
+                self.send(&node, reply.unwrap_or_default());
+            }
             ShellEvent::Ended(status) => {
                 self.running.remove(&node);
                 match status {

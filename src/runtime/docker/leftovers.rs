@@ -1,6 +1,7 @@
 //! Finds and removes what labs left on an engine. Everything is inspected again by its exact id before it is removed.
 
 use bollard::Docker;
+use bollard::models::ContainerSummaryStateEnum as State;
 use bollard::query_parameters::{ListImagesOptionsBuilder, RemoveImageOptionsBuilder};
 use futures_util::future::join_all;
 
@@ -44,6 +45,13 @@ pub async fn list_leftovers(engine: &Engine, is_owner_alive: impl Fn(&Owner) -> 
         Leftover { kind: kind.to_owned(), id, name, alive: owner.as_ref().is_some_and(&is_owner_alive), owner }
     };
     Ok(ours.map(leftover).collect())
+}
+
+/// Whether a container of this lab is running or frozen.
+pub async fn has_running_containers(engine: &Engine, lab: &str) -> Result<bool> {
+    let label = format!("{}={lab}", labels::LAB);
+    let found = listing::list_containers(&engine.docker, &label).await.failed("list containers")?;
+    Ok(found.iter().any(|container| matches!(container.state, Some(State::RUNNING | State::PAUSED))))
 }
 
 /// The template images and relay images, a cache that all labs share.

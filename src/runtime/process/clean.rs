@@ -8,7 +8,7 @@ use super::{ProcessErrorContext, fetch, runtime_error, template, tree};
 use crate::runtime::{Dirs, Leftover, Result, dir_entry_paths, owner};
 
 /// The directory of a lab whose servers still run.
-const TREE: &str = "process tree";
+pub const TREE: &str = "process tree";
 /// The directory of a lab without servers, or a template that was never finished.
 const FOLDER: &str = "folder";
 /// A finished template. Later labs can use it, so only `--all` removes it.

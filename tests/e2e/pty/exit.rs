@@ -96,3 +96,26 @@ fn every_exit_cleans_up_processes() {
 fn every_exit_cleans_up_in_docker() {
     check_every_exit(Backend::Docker(18), true);
 }
+
+fn check_panic(backend: Backend) {
+    let Some(env) = TestEnv::with_panics(backend) else { return };
+    let mut terminal = Terminal::start_in(&env, &[("REPLAB_PANIC_AT", "key")], &["up", "--standbys", "1"], SMALL);
+    terminal.until_text("● live");
+    let labs = env.labs_of(terminal.pid());
+    terminal.keys("?");
+    assert_eq!(terminal.exit_after_panic(), 101, "{}", terminal.text());
+    assert!(terminal.text().contains("injected at key") && labs.len() == 1, "{}", terminal.text());
+    terminal.assert_restored();
+    env.assert_gone(&labs);
+}
+
+#[test]
+fn panic_on_the_screen_removes_the_lab() {
+    check_panic(Backend::Process);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn panic_on_the_screen_removes_the_containers() {
+    check_panic(Backend::Docker(18));
+}

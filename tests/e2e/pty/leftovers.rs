@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::{LARGE, SMALL, is_starting};
+use super::{LARGE, SMALL, is_starting, leave};
 use crate::support::background::BackgroundLab;
 use crate::support::env::{Backend, TestEnv};
 use crate::support::terminal::{DEADLINE, Terminal};
@@ -62,6 +62,12 @@ fn killed_and_cleaned(backend: Backend) {
         }
         terminal.signal(Signal::KILL);
         assert_eq!(terminal.exit(), 255);
+        if moment == "● live" {
+            let mut next = Terminal::start(&env, &["up", "--standbys", "0"], SMALL);
+            next.until_text("● live");
+            next.until_text("servers of an earlier lab are still running; `replab clean` removes them");
+            leave(&env, &mut next);
+        }
         let decoy = env.decoy(labs.first().unwrap());
         let printed = if moment == "● live" { cleaned_from_the_menu(&env) } else { cleaned(&env) };
         assert!(printed.to_lowercase().contains("removed"), "{printed}");

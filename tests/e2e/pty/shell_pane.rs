@@ -154,3 +154,34 @@ fn pane_says_why_the_shell_did_not_start() {
     terminal.until_text("no lab of yours is running");
     terminal.until_text("Enter closes the pane");
 }
+
+#[test]
+fn panic_of_the_emulator_ends_only_the_shell() {
+    let Some(env) = TestEnv::with_panics(Backend::Process) else { return };
+    let mut terminal = Terminal::start_in(&env, &[("REPLAB_PANIC_AT", "emulator")], &["up", "--standbys", "0"], SMALL);
+    terminal.until_text("● live");
+    terminal.keys("$");
+    terminal.until_text("the terminal emulator failed");
+    terminal.keys("\r");
+    terminal.until_no("Shell on");
+    leave(&env, &mut terminal);
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn pager_says_how_to_quit_and_leaves_its_text() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let has_less = std::process::Command::new("less").arg("--version").output().is_ok();
+    if !crate::support::skip::require(has_less, "less is not installed") {
+        return;
+    }
+    let mut terminal = Terminal::start_in(&env, &[("PAGER", "less")], &["up", "--standbys", "0"], (160, 45));
+    terminal.until_text("● live");
+    enter(&mut terminal, "p");
+    terminal.keys("psql -c \"SELECT 'row' || n FROM generate_series(101, 300) n\"\r");
+    terminal.until_text("Space shows more, q quits");
+    terminal.keys("q");
+    terminal.keys("echo done$((1+1))\r");
+    terminal.until_text("done2");
+    terminal.until_text("row110");
+}

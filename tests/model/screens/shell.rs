@@ -1,6 +1,9 @@
 //! The shell pane's place on the screen.
 
 use insta::assert_snapshot;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use ratatui::style::Modifier;
 use replab::model::Lab;
 use replab::ui::shell::ShellScreen;
 use replab::ui::view::View;
@@ -49,4 +52,69 @@ fn wide_character_at_the_new_edge_can_be_overwritten() {
     shell.resize((4, 5));
     shell.process_output(b"wxyz");
     assert_eq!(shell.terminal().contents(), "wxyz");
+}
+
+#[test]
+fn wide_character_on_the_hidden_screen_survives_a_resize() {
+    let mut shell = ShellScreen::new(name("p"));
+    shell.process_output(format!("{}\r\n\x1b[?1049h", "漢".repeat(36)).as_bytes());
+    shell.resize((71, 10));
+    shell.process_output(b"\x1b[?1049l\x1b[H\x1b[Jprompt");
+    assert_eq!(shell.terminal().contents(), "prompt");
+}
+
+#[test]
+fn resize_does_not_break_an_unfinished_escape_sequence() {
+    let mut shell = ShellScreen::new(name("p"));
+    shell.process_output(b"\x1b[3");
+    shell.resize((40, 5));
+    shell.process_output(b"1mred");
+    assert_eq!(shell.terminal().contents(), "red");
+}
+
+#[test]
+fn standout_is_drawn_in_reverse() {
+    let lab = models::loaded();
+    let mut view = typing(&lab, (80, 24));
+    view.shell.screens[0].process_output("\x1b[3m§\x1b[23m".as_bytes());
+    let drawn = replab::ui::render_to_buffer(&lab, &view);
+    assert_eq!(drawn.content.iter().find(|cell| cell.symbol() == "§").unwrap().modifier, Modifier::REVERSED);
+}
+
+#[derive(Clone, Debug)]
+enum TerminalEvent {
+    Output(Vec<u8>),
+    Resize(u16, u16),
+    ScrollBack(isize),
+}
+
+fn terminal_event() -> impl Strategy<Value = TerminalEvent> {
+    let output = |pattern: &'static str| pattern.prop_map(|text| TerminalEvent::Output(text.into_bytes()));
+    prop_oneof![
+        4 => output("[a漢字😀\u{301}\t\r\n\x08]{0,60}"),
+        3 => output("\x1b\\[([0-9]{1,2}(;[0-9]{1,2})?)?[@ABCDEFGHJKLMPSTXdmr]"),
+        2 => output("\x1b(\\[\\?(6|47|1049)[hl]|[78Mc]|\\[)"),
+        1 => prop::collection::vec(any::<u8>(), 0..20).prop_map(TerminalEvent::Output),
+        3 => (0..30_u16, 0..12_u16).prop_map(|(columns, rows)| TerminalEvent::Resize(columns, rows)),
+        1 => (-30..30_isize).prop_map(TerminalEvent::ScrollBack),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 1_000, rng_seed: RngSeed::Fixed(55), ..ProptestConfig::default() })]
+
+    #[test]
+    fn random_output_and_resizes_never_panic(events in prop::collection::vec(terminal_event(), 0..80)) {
+        let lab = models::loaded();
+        let mut view = typing(&lab, (60, 16));
+        let shell = &mut view.shell.screens[0];
+        for event in events {
+            match event {
+                TerminalEvent::Output(bytes) => drop(shell.process_output(&bytes)),
+                TerminalEvent::Resize(columns, rows) => drop(shell.resize((columns, rows))),
+                TerminalEvent::ScrollBack(lines) => shell.scroll_back(lines),
+            }
+        }
+        prop_assert!(picture(&lab, &view, (60, 16)).contains("Shell on s1"));
+    }
 }
