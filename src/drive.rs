@@ -40,7 +40,7 @@ mod workload;
 pub use archive::store::watch_store;
 use context::NodeHandle;
 pub use context::{Context, Failure};
-pub use goal_query::answer_goal_query;
+pub use goal_query::{answer_goal_query, check_config_files};
 pub use handover::probes::probe_nodes_periodically;
 pub use lab::consoles::close_all_sessions;
 pub use lab::keep_running::close_lab_keeping_servers;

@@ -13,6 +13,7 @@ use pane::Pane;
 pub mod animation;
 pub mod bindings;
 pub mod class;
+mod command_lines;
 mod commits;
 mod comparison;
 mod detection;
@@ -46,6 +47,7 @@ mod shop;
 mod slots;
 pub mod start_menu;
 mod startup;
+mod stray_typing;
 mod subscriptions;
 mod svg;
 pub mod theme;
@@ -151,9 +153,22 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) {
         },
     }
     for window in &view.windows {
-        window.draw(buf, model, view);
+        match screen.area_above_instructions(model) {
+            Some(area) if window.stays_above_lesson() => draw_within(buf, area, |part| window.draw(part, model, view)),
+            _ => window.draw(buf, model, view),
+        }
     }
     header::draw_long_message(buf, &screen, model, view, &marked);
+}
+
+/// Lets a window take this area for the whole screen.
+fn draw_within(buf: &mut Buffer, area: Rect, draw: impl FnOnce(&mut Buffer)) {
+    let mut part = Buffer::empty(area);
+    for at in area.positions() {
+        part[at] = buf[at].clone();
+    }
+    draw(&mut part);
+    buf.merge(&part);
 }
 
 fn draw_panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) {

@@ -272,7 +272,15 @@ impl<R: Runtime> LabSession<R> {
             Effect::Query(run, query) => {
                 drop(tokio::spawn(drive::answer_goal_query(Arc::clone(&self.context), run, query)));
             }
+            Effect::CheckConfigFiles(run, node) => {
+                drop(tokio::spawn(drive::check_config_files(Arc::clone(&self.context), run, node)));
+            }
             Effect::StoreFull(is_full) => self.context.set_store_full(is_full),
+            Effect::Verify => {
+                let context = Arc::clone(&self.context);
+                let msg = Msg::Command(Command::VERIFY, CommandOrigin::Lab);
+                tokio::spawn(async move { context.send_to_model(msg).await });
+            }
             Effect::CloseSql => drive::close_all_sessions(&self.context),
             Effect::Answer(number, answer) => {
                 if let Some(socket) = &mut self.socket {

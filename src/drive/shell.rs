@@ -6,6 +6,7 @@ use tokio::time::timeout;
 
 use crate::drive::{ActionResult, Context, Failure, Operation, Result, boxed, link};
 use crate::model::basics::text::escape_each_line;
+use crate::model::commands::ShellCommand;
 use crate::model::lab::messages::OpOutput;
 use crate::model::{ExactStep, NodeName};
 use crate::pg::conf;
@@ -14,9 +15,9 @@ use crate::runtime::{Nodes, Runtime, Shell, ShellInput, ShellOutput, ShellSpec};
 
 const SCRIPT_TIMEOUT: Duration = Duration::from_mins(2);
 const OBSERVE_TIMEOUT: Duration = Duration::from_millis(600);
-/// Only the end of a script's output is kept, and only its last lines reach the journal.
+/// Only the end of a script's output is kept, and only its last lines are recorded.
 const OUTPUT_BYTES: usize = 4 * 1024;
-const JOURNAL_LINES: usize = 4;
+const RECORDED_LINES: usize = 12;
 
 /// Starts a shell on a node, with the superuser's login and a link to every other node added to `spec`.
 pub async fn open_shell(lab: &Context<impl Runtime>, node: &NodeName, mut spec: ShellSpec) -> Result<Shell> {
@@ -65,14 +66,14 @@ pub async fn run_script(op: &Operation<impl Runtime>, node: &NodeName, script: &
     // The next command must know whether the script has started, stopped or promoted the server.
     let observe = async { (op.lab.runtime.is_up(node).await.ok(), op.lab.sample_node(node).await) };
     timeout(OBSERVE_TIMEOUT, observe).await.ok();
-    let printed = summarize_output(&op.lab, &tail);
+    let printed = last_lines(&op.lab, &tail);
     let why = match ended {
         Ok(Ok(0)) => return Ok(OpOutput::Printed(printed)),
         Ok(Ok(code)) => format!("exit code {code}"),
         Ok(Err(why)) => why,
         Err(_) => format!("not done after {} s", SCRIPT_TIMEOUT.as_secs()),
     };
-    Err(Failure(if printed.is_empty() { why } else { format!("{why}: {printed}") }))
+    Err(Failure(if printed.is_empty() { why } else { format!("{why}: {}", ShellCommand::summarize_output(&printed)) }))
 }
 
 /// Runs a script of the lab's own in a node's shell, with messages in English. Returns the end of its output; fails unless its exit code is 0.
@@ -93,7 +94,7 @@ pub(super) async fn run_own_script(
     match timeout(limit, read_until_exit(&mut shell, &mut tail)).await {
         Ok(Ok(0)) => Ok(String::from_utf8_lossy(&tail).into_owned()),
         Ok(Ok(code)) if tail.is_empty() => Err(Failure(format!("exit code {code}"))),
-        Ok(Ok(_)) => Err(Failure(summarize_output(lab, &tail))),
+        Ok(Ok(_)) => Err(Failure(ShellCommand::summarize_output(&last_lines(lab, &tail)))),
         Ok(Err(why)) => Err(Failure(why)),
         Err(_) => Err(Failure(format!("not done after {} s", limit.as_secs()))),
     }
@@ -113,11 +114,11 @@ pub(super) async fn read_until_exit(shell: &mut Shell, tail: &mut Vec<u8>) -> Re
     }
 }
 
-/// The last lines as one, without the lab's passwords: it is recorded.
-fn summarize_output(lab: &Context<impl Nodes>, tail: &[u8]) -> String {
+/// The last lines of an output, without the lab's passwords: they are recorded.
+pub(super) fn last_lines(lab: &Context<impl Nodes>, tail: &[u8]) -> String {
     let text = String::from_utf8_lossy(tail).into_owned();
     let text = lab.secrets().iter().fold(text, |text, secret| text.replace(secret.reveal(), "(password)"));
     let lines = escape_each_line(&text);
-    let lines: Vec<&str> = lines.iter().map(|line| line.trim()).filter(|line| !line.is_empty()).collect();
-    lines[lines.len().saturating_sub(JOURNAL_LINES)..].join(" / ")
+    let lines: Vec<&str> = lines.iter().map(|line| line.trim_end()).filter(|line| !line.is_empty()).collect();
+    lines[lines.len().saturating_sub(RECORDED_LINES)..].join("\n")
 }

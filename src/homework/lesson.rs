@@ -112,12 +112,13 @@ impl TeacherLesson {
 }
 
 /// The steps that a lesson shares with its student's copy, with their indexes. Recipes are left out: they come with the program.
+/// So is feedback, which changes no result.
 fn shared_steps(script: &Script) -> impl Iterator<Item = (usize, Step)> {
     let is_recipe = |step: &Step| step.is_recipe() && matches!(step.kind, StepKind::Say(_));
     script.steps.iter().enumerate().filter(move |(_, step)| !step.is_solution && !is_recipe(step)).map(|(at, step)| {
         // The index of a question depends on the solutions before it.
         let kind = if step.revealed_question_index().is_some() { StepKind::Reveal(0) } else { step.kind.clone() };
-        (at, Step { kind, note: None, points: None, ..step.clone() })
+        (at, Step { kind, note: None, points: None, feedback: Vec::new(), related_recipes: Vec::new(), ..step.clone() })
     })
 }
 

@@ -38,7 +38,9 @@ run_pg_ctl() {
   before=$(wc -c <"$log")
   REPLAB_DETACHED=1 "$(real pg_ctl)" -p "$private/.bin/postgres" "$@" && exit
   code=$?
-  tail -c "+$((before + 1))" "$log" | grep -v 'the database system is starting up' | tail -n 8 >&2
+  # A small pane shows only the last lines, so those that follow the cause are left out.
+  after_cause='database system is|terminating any other|startup process|aborting startup'
+  tail -c "+$((before + 1))" "$log" | grep -Ev "$after_cause" | tail -n 8 >&2
   exit "$code"
 }
 

@@ -100,7 +100,9 @@ pub(super) fn read_steps_per_edition(
     let mut sequences: Vec<_> = editions.iter().map(|edition| (*edition, StepSequence::default())).collect();
     for table in file.tables("step").iter().filter(|step| editions.iter().any(|edition| edition.includes_step(step))) {
         for round in steps::read_repetitions(reader, table) {
-            let parsed = steps::parse(reader, table, vars, round);
+            let sequence = sequences.iter().find(|(edition, _)| edition.includes_step(table));
+            let goal = sequence.and_then(|(_, sequence)| sequence.goal.as_ref());
+            let parsed = steps::parse(reader, table, vars, round, goal.map_or(&[], |goal| &goal.step.hints));
             for (_, sequence) in sequences.iter_mut().filter(|(edition, _)| edition.includes_step(table)) {
                 sequence.push(reader, parsed.clone());
                 if sequence.steps.len() > STEPS_MAX {

@@ -135,6 +135,7 @@ pub static LESSON: TableSchema = TableSchema {
         optional_field("vars", FieldKind::Scalars, "what ${name} stands for in the texts of the steps"),
         optional_field("step", FieldKind::Tables(&STEP), "the steps, in order"),
         optional_field("own_server", FieldKind::Texts, "the recipes of the cheat sheet that the lesson ends with"),
+        optional_field("see_also", FieldKind::Texts, "more recipes: the last text names them, and a key shows them"),
         OWN_RECIPES,
         optional_field("student_copy", FieldKind::Text, "the original's fingerprint; `replab student-copy` sets it"),
     ],
@@ -176,6 +177,7 @@ static RECIPE: TableSchema = TableSchema {
         optional_field("name", FieldKind::Text, "what `own_server` calls a shipped recipe"),
         required_field("title", FieldKind::Text, "what it achieves"),
         optional_field("text", FieldKind::Text, "what to know first, in markdown"),
+        optional_field("needs", FieldKind::Texts, "the recipes of the cheat sheet that must be followed before it"),
         required_field("commands", FieldKind::Text, "what to type"),
         optional_field("query", FieldKind::Text, "the query that shows the effect"),
         optional_field("manual", FieldKind::Text, "the address of a page of the manual"),
@@ -275,6 +277,17 @@ pub static GOAL_QUERY: TableSchema = TableSchema {
     ],
 };
 
+static FEEDBACK: TableSchema = TableSchema {
+    what: "feedback",
+    fields: &[
+        optional_field("when", FieldKind::Texts, "conditions: it applies only while all of them hold"),
+        optional_field("say", FieldKind::Text, "the sentence"),
+        optional_field("sql", FieldKind::Text, "instead of say: a query that gives the sentence, or NULL"),
+        optional_field("shell", FieldKind::Text, "instead of say: a line of sh that prints the sentence, or nothing"),
+        optional_field("on", FieldKind::Text, "the node that runs sql or shell"),
+    ],
+};
+
 pub static STEP: TableSchema = TableSchema {
     what: "a step",
     fields: &[
@@ -284,7 +297,11 @@ pub static STEP: TableSchema = TableSchema {
             FieldKind::Text,
             "highlights the effect of an action, in markdown; stays until it is read",
         ),
-        optional_field("do", FieldKind::Texts, "commands, each when the one before it is done"),
+        optional_field(
+            "do",
+            FieldKind::Texts,
+            "commands, each when the one before it is done; in a solution, \"hint 3\" stands for those of that hint",
+        ),
         optional_field(
             "wait",
             FieldKind::Text,
@@ -365,6 +382,12 @@ pub static STEP: TableSchema = TableSchema {
             "done",
             FieldKind::Goals,
             "with you: conditions and queries; the step is done when all of them hold, by whatever means",
+        ),
+        action_specific_field(
+            &["do", "task"],
+            "feedback",
+            FieldKind::Tables(&FEEDBACK),
+            "the state of the learner's work in words; the first entry that has a sentence is shown",
         ),
         action_specific_field(
             &["say", "observe"],

@@ -48,14 +48,15 @@ fn read_lesson(reader: &mut FileReader<'_>, name: &str, file: &TomlTable<'_>, re
     let majors = edition::majors_where_steps_differ(reader, &steps);
     let solutions = edition::solution_count(reader, &steps, is_student_copy);
     let [title, summary, level] = ["title", "summary", "level"].map(|f| file.text(f).map_or(String::new(), |t| t.text));
-    let closing_steps = recipes::read_closing_steps(reader, file);
+    let closing = recipes::ClosingRecipes::read(reader, file);
     let mut scripts = BTreeMap::new();
     for (edition, mut steps) in
         edition::read_steps_per_edition(reader, file, &vars, requested.all_editions_self_first(&majors, solutions))
     {
         flow::check(reader, &topology, &mut steps);
         if edition.solution == requested.solution {
-            let steps = steps.into_iter().map(|placed| placed.step).chain(closing_steps.iter().cloned()).collect();
+            let mut steps = steps.into_iter().map(|placed| placed.step).collect();
+            closing.append_to(&mut steps);
             scripts.insert(edition.major, Script { is_student_copy, ..Script::new(name, &title, &summary, steps) });
         }
     }

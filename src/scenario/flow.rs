@@ -8,7 +8,7 @@ use std::ops::Range;
 use crate::model::NodeName;
 use crate::model::commands::{Command, Sql, closest_spelling};
 use crate::model::lessons::condition::Condition;
-use crate::model::lessons::script::{HighlightTarget, Step, StepKind};
+use crate::model::lessons::script::{Feedback, HighlightTarget, Step, StepKind};
 use crate::model::nodes::topology::Topology;
 use crate::scenario::spanned::{NodeRef, SpannedStep};
 use crate::scenario::steps;
@@ -147,12 +147,14 @@ impl FlowChecker<'_, '_> {
         self.check_goal_parts(placed);
     }
 
-    /// The queries of a goal, what it forbids, and the target state of a "Your turn".
+    /// The queries of a goal, what it forbids, the target state of a "Your turn", and their feedback.
     fn check_goal_parts(&mut self, SpannedStep { step, marks, .. }: &SpannedStep) {
-        for (query, span) in step.queries.iter().zip(&marks.queries) {
+        let queries = step.queries.iter().chain(step.feedback.iter().filter_map(Feedback::query));
+        for (query, span) in queries.zip(&marks.queries) {
             self.check_node_exists(&query.node, span, true);
         }
-        for (condition, span) in step.done.iter().chain(&step.forbidden).zip(&marks.conditions) {
+        let of_feedback = step.feedback.iter().flat_map(|entry| &entry.when);
+        for (condition, span) in step.done.iter().chain(&step.forbidden).chain(of_feedback).zip(&marks.conditions) {
             self.check_condition(condition, span);
         }
         for condition in &step.done {

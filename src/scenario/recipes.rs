@@ -2,8 +2,9 @@
 
 use std::sync::LazyLock;
 
+use crate::model::basics::text::joined;
 use crate::model::commands::closest_spelling;
-use crate::model::lessons::script::{RECIPE_HEADING, Step, StepKind};
+use crate::model::lessons::script::{RECIPE_HEADING, Script, Step, StepKind};
 use crate::scenario::fields;
 use crate::scenario::table::TomlTable;
 use crate::scenario::tree::FileReader;
@@ -19,6 +20,8 @@ pub struct Recipe {
     pub title: String,
     /// What to know first (markdown); may be empty.
     pub text: String,
+    /// The names of the shipped recipes that must be followed before it.
+    pub needs: Vec<String>,
     /// What to type.
     pub commands: String,
     /// The query that shows the effect; may be empty.
@@ -42,47 +45,108 @@ impl Recipe {
         let read = |table: &TomlTable<'_>| {
             let [name, title, text, commands, query, manual] = ["name", "title", "text", "commands", "query", "manual"]
                 .map(|field| table.text(field).map_or(String::new(), |value| value.text.trim().to_owned()));
-            Self { name, title, text, commands, query, manual }
+            let needs = table.texts("needs").into_iter().map(|name| name.text).collect();
+            Self { name, title, text, needs, commands, query, manual }
         };
         file.tables("recipe").iter().map(read).collect()
     }
 
+    /// The shipped recipe of this name.
+    pub fn shipped(name: &str) -> Option<&'static Self> {
+        SHIPPED_RECIPES.iter().find(|recipe| recipe.name == name)
+    }
+
+    /// Its title, and then [`Self::markdown`].
+    pub fn markdown_with_title(&self) -> String {
+        format!("**{}.** {}", self.title, self.markdown())
+    }
+
     /// Its text, its code and its link, in markdown.
     pub fn markdown(&self) -> String {
+        let needed =
+            self.needs.iter().filter_map(|name| Self::shipped(name)).map(|recipe| format!("\"{}\"", recipe.title));
+        let first = if self.needs.is_empty() { String::new() } else { format!("After {}. ", joined(needed, " and ")) };
+
         let code = format!("{}\n{}", self.commands, self.query);
         let longest_run = code.split(|c| c != '`').map(str::len).max().unwrap_or(0);
         let fence = "`".repeat(longest_run.max(2) + 1);
-        format!("{}\n\n{fence}\n{}\n{fence}\n\n{}", self.text, code.trim(), self.manual).trim_end().to_owned()
+
+        let is_address = self.manual.starts_with("http") && !self.manual.contains([' ', '<', '>']);
+        let manual = if is_address { format!("<{}>", self.manual) } else { self.manual.clone() };
+        format!("{first}{}\n\n{fence}\n{}\n{fence}\n\n{manual}", self.text, code.trim()).trim_end().to_owned()
     }
 }
 
-/// The texts that a lesson ends with: the shipped recipes that it names, and then its own.
-pub(super) fn read_closing_steps(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Vec<Step> {
-    let count = file.texts("own_server").len() + file.items("recipe").len();
-    if count > RECIPES_MAX {
-        let span = file.key_span("own_server").or_else(|| file.key_span("recipe")).unwrap_or(0..0);
-        reader.error(span, format!("a lesson ends with at most {RECIPES_MAX} recipes"));
-        return Vec::new();
-    }
-    let mut recipes = Vec::new();
-    for name in file.texts("own_server") {
-        if let Some(recipe) = SHIPPED_RECIPES.iter().find(|recipe| recipe.name == name.text) {
-            recipes.push(recipe.clone());
-            continue;
+/// The recipes that the text on the screen only names.
+pub fn related_recipes(script: &Script) -> impl Iterator<Item = &'static Recipe> {
+    let names = script.displayed_text_step().into_iter().flat_map(|step| &step.related_recipes);
+    names.filter_map(|name| Recipe::shipped(name))
+}
+
+/// How a lesson ends.
+#[derive(Default)]
+pub(super) struct ClosingRecipes {
+    /// A text for each shipped recipe in `own_server`, and then for each of its own.
+    steps: Vec<Step>,
+    /// The names in `see_also`, and those that any of its recipes needs, in the order of the cheat sheet.
+    related: Vec<String>,
+}
+
+impl ClosingRecipes {
+    pub fn read(reader: &mut FileReader<'_>, file: &TomlTable<'_>) -> Self {
+        let count = file.texts("own_server").len() + file.items("recipe").len();
+        if count > RECIPES_MAX {
+            let span = file.key_span("own_server").or_else(|| file.key_span("recipe")).unwrap_or(0..0);
+            reader.error(span, format!("a lesson ends with at most {RECIPES_MAX} recipes"));
+            return Self::default();
         }
-        let names = || SHIPPED_RECIPES.iter().map(|recipe| recipe.name.as_str());
-        let hint = match closest_spelling(&name.text, names()) {
-            Some(near) => format!("did you mean `{near}`?"),
-            None => format!("write a [[recipe]], or name one of {}", names().collect::<Vec<_>>().join(", ")),
+
+        let mut shown: Vec<Recipe> = find_shipped(reader, file, "own_server").into_iter().cloned().collect();
+        let mut related = find_shipped(reader, file, "see_also");
+        related.extend(shown.iter().flat_map(|recipe| &recipe.needs).filter_map(|name| Recipe::shipped(name)));
+        for own in file.tables("recipe") {
+            related.extend(find_shipped(reader, &own, "needs"));
+        }
+        let needed: Vec<&String> = related.iter().flat_map(|recipe| &recipe.needs).collect();
+        let is_related =
+            |recipe: &&Recipe| (related.contains(recipe) || needed.contains(&&recipe.name)) && !shown.contains(recipe);
+        let related = SHIPPED_RECIPES.iter().filter(is_related).map(|recipe| recipe.name.clone()).collect();
+
+        shown.extend(Recipe::all_in(file));
+        // The list of steps shows headings, so the title stays out of them: it could give an exercise away.
+        let step = |(number, recipe): (usize, &Recipe)| {
+            let part = if count > 1 { format!(" ({number} of {count})") } else { String::new() };
+            let text = format!("# {RECIPE_HEADING}{part}\n\n{}", recipe.markdown_with_title());
+            Step::new(format!("{RECIPE_HEADING}{part}"), StepKind::Say(text))
         };
-        reader.error(name.span, format!("there is no recipe `{:.40}`; {hint}", name.text));
+        Self { steps: (1..).zip(&shown).map(step).collect(), related }
     }
-    recipes.extend(Recipe::all_in(file));
-    // The list of steps shows headings, so the title stays out of them: it could give an exercise away.
-    let step = |(number, recipe): (usize, &Recipe)| {
-        let part = if count > 1 { format!(" ({number} of {count})") } else { String::new() };
-        let text = format!("# {RECIPE_HEADING}{part}\n\n**{}.** {}", recipe.title, recipe.markdown());
-        Step::new(format!("{RECIPE_HEADING}{part}"), StepKind::Say(text))
-    };
-    (1..).zip(&recipes).map(step).collect()
+
+    /// Ends a lesson with them.
+    pub fn append_to(&self, steps: &mut Vec<Step>) {
+        steps.extend_from_slice(&self.steps);
+        if let Some(last_text) = steps.iter_mut().rfind(|step| step.is_text()) {
+            last_text.related_recipes.clone_from(&self.related);
+        }
+    }
+}
+
+/// The shipped recipes that a field names. An unknown name is an error.
+fn find_shipped(reader: &mut FileReader<'_>, table: &TomlTable<'_>, field: &str) -> Vec<&'static Recipe> {
+    let mut recipes = Vec::new();
+    for name in table.texts(field) {
+        if let Some(recipe) = Recipe::shipped(&name.text) {
+            recipes.push(recipe);
+        } else if reader.is_error_limit_reached() {
+            reader.count_omitted_diagnostic();
+        } else {
+            let names = || SHIPPED_RECIPES.iter().map(|recipe| recipe.name.as_str());
+            let hint = match closest_spelling(&name.text, names()) {
+                Some(near) => format!("did you mean `{near}`?"),
+                None => format!("write a [[recipe]], or name one of {}", names().collect::<Vec<_>>().join(", ")),
+            };
+            reader.error(name.span, format!("there is no recipe `{:.40}`; {hint}", name.text));
+        }
+    }
+    recipes
 }

@@ -35,9 +35,9 @@ pub struct TextSpans {
     pub at: Vec<Span>,
     pub show: Vec<Span>,
     pub holds: Span,
-    /// Of each condition of `done` or `forbid`.
+    /// Of each condition of `done` or `forbid`, and then of `feedback`.
     pub conditions: Vec<Span>,
-    /// Of the node of each query.
+    /// Of the node of each query, and then of each query of `feedback`.
     pub queries: Vec<Span>,
 }
 

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use toml::de::DeValue;
 
 use crate::model::NodeName;
-use crate::model::commands::{Command, SettingContext, Sql};
+use crate::model::commands::{Command, SettingContext, ShellLine, Sql};
 use crate::model::lessons::condition::SESSION_NAME_RULE;
 use crate::model::lessons::script::{ExpectedResult, LessonQuery, QuizQuestion, Step, StepKind};
 use crate::scenario::fields::{ACTIONS, ANNOTATIONS, FieldKind, STEP};
@@ -15,6 +15,7 @@ use crate::scenario::table::{self, Span, SpannedText, TomlTable};
 use crate::scenario::tree::FileReader;
 use crate::scenario::vars::{self, Vars};
 
+mod feedback;
 mod goals;
 
 pub const STEPS_MAX: usize = 1_000;
@@ -74,10 +75,17 @@ pub fn read_repetitions(reader: &mut FileReader<'_>, step: &TomlTable<'_>) -> Ve
     }
 }
 
-pub fn parse(reader: &mut FileReader<'_>, table: &TomlTable<'_>, vars: &Vars, round: Repetition) -> ParsedStep {
+/// `task_hints` are those of the task that the step may be a solution of.
+pub fn parse(
+    reader: &mut FileReader<'_>,
+    table: &TomlTable<'_>,
+    vars: &Vars,
+    round: Repetition,
+    task_hints: &[String],
+) -> ParsedStep {
     let mut vars = vars.clone();
     vars.extend(round.map(|(name, value)| (name.into(), value.into())));
-    let mut parser = StepParser { reader, table, vars, bytes: 0 };
+    let mut parser = StepParser { reader, table, vars, task_hints, bytes: 0 };
     let annotations = Annotations {
         hints: parser.expanded_texts("hint").into_iter().map(|t| t.text).collect(),
         notes: parser.expanded_string("note").into_iter().collect(),
@@ -95,6 +103,7 @@ struct StepParser<'r, 'a> {
     reader: &'r mut FileReader<'a>,
     table: &'r TomlTable<'r>,
     vars: Vars,
+    task_hints: &'r [String],
     bytes: usize,
 }
 
@@ -226,7 +235,13 @@ impl StepParser<'_, '_> {
     }
 
     fn parse_commands(&mut self) -> Option<(Vec<Command>, Vec<Span>)> {
-        let texts = self.expanded_texts("do");
+        let mut texts = Vec::new();
+        for text in self.expanded_texts("do") {
+            texts.extend(self.expand_hint_reference(text)?);
+            if texts.len() > STEPS_MAX {
+                break;
+            }
+        }
         if let Some(more) = texts.get(STEPS_MAX) {
             self.reader.error(more.span.clone(), format!("a step has at most {STEPS_MAX} commands"));
             return None;
@@ -234,6 +249,23 @@ impl StepParser<'_, '_> {
         let count = texts.len();
         let (commands, spans): (Vec<_>, Vec<_>) = texts.into_iter().filter_map(|text| self.parse_command(text)).unzip();
         (commands.len() == count && count > 0).then_some((commands, spans))
+    }
+
+    /// In a solution, "hint 3" stands for the shell commands that the task's third hint shows. Any other text stands for itself.
+    fn expand_hint_reference(&mut self, text: SpannedText) -> Option<Vec<SpannedText>> {
+        let number = text.text.strip_prefix("hint ").and_then(|number| number.trim().parse::<usize>().ok());
+        let (Some(number), true) = (number, self.table.has("solution")) else { return Some(vec![text]) };
+        let hint = number.checked_sub(1).and_then(|index| self.task_hints.get(index));
+        let lines = hint.map(|hint| ShellLine::all_in(hint)).unwrap_or_default();
+        if lines.is_empty() {
+            let why = format!("the task has no hint {number} with a code block of commands such as `p$ pg_ctl reload`");
+            self.reader.error(text.span, why);
+            return None;
+        }
+
+        self.bytes += hint.map_or(0, String::len);
+        let as_command = |line| SpannedText { text: Command::from(line).to_string(), span: text.span.clone() };
+        Some(lines.into_iter().map(as_command).collect())
     }
 
     fn parse_command(&mut self, text: SpannedText) -> Option<(Command, Span)> {

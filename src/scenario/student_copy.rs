@@ -40,14 +40,20 @@ impl StudentCopy {
     }
 }
 
-/// Whether a text is the unchanged copy of a shipped lesson.
+/// Whether a text is the unchanged copy of a lesson that is shipped, or was in a release.
 pub(super) fn is_copy_of_shipped_lesson(text: &str) -> bool {
     text.contains(FIELD) && {
         let values = read_values(text);
         let title = values.get("title").and_then(Value::as_str).unwrap_or_default();
         let mut candidates = SHIPPED.iter().filter(|(_, shipped)| shipped.contains(title));
-        candidates.any(|(_, shipped)| copy_and_fingerprint(read_values(shipped)).0 == values)
+        candidates.any(|(_, shipped)| copy_and_fingerprint(read_values(shipped)).0 == values) || was_released(values)
     }
+}
+
+fn was_released(mut copy: Table) -> bool {
+    copy.remove(FIELD);
+    let digest = digest_of(&copy);
+    include_str!("../../assets/released-lessons.txt").lines().any(|line| line.starts_with(&digest))
 }
 
 /// The values of a lesson, under their standard names; empty if it isn't TOML.
@@ -104,8 +110,12 @@ fn without_solutions_and_notes(steps: Vec<Value>) -> Vec<Value> {
     kept
 }
 
-/// Points don't count, so that a teacher can change them after handing the lesson out.
 fn fingerprint_of(lesson: &Table) -> String {
+    digest_of(lesson)[..16].to_owned()
+}
+
+/// SHA-256, in hexadecimal. Points don't count, so that a teacher can change them after handing the lesson out.
+fn digest_of(lesson: &Table) -> String {
     fn canonical(value: &Value) -> String {
         if let Some(items) = value.as_array() {
             return format!("[{}]", items.iter().map(canonical).collect::<Vec<_>>().join(","));
@@ -117,5 +127,5 @@ fn fingerprint_of(lesson: &Table) -> String {
         fields.sort();
         format!("{{{}}}", fields.join(","))
     }
-    Sha256::digest(canonical(&Value::Table(lesson.clone())))[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+    Sha256::digest(canonical(&Value::Table(lesson.clone()))).iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -7,9 +7,9 @@ use crate::model::commands::{
 };
 use crate::ui::windows::{
     client::ClientWindow, command::CommandWindow, confirm::ConfirmWindow, contents::ContentsWindow, files::FilesWindow,
-    follow::FollowWindow, help::HelpWindow, link::LinkWindow, logs::LogsWindow, rule::RuleWindow,
-    shared_rows::SharedRowsWindow, sql::SqlWindow, steps::StepsWindow, verdict::VerdictWindow, writer::WriterWindow,
-    writer::pause,
+    follow::FollowWindow, help::HelpWindow, link::LinkWindow, logs::LogsWindow, recipes::RecipesWindow,
+    rule::RuleWindow, shared_rows::SharedRowsWindow, sql::SqlWindow, steps::StepsWindow, verdict::VerdictWindow,
+    writer::WriterWindow, writer::pause,
 };
 use actions::{
     add_standby, cancel_waiting_commit, close_zoom_or_reset_focus, copy_sql_or_journal_entry, cycle_sync_standby_rule,
@@ -23,6 +23,7 @@ use binding::{KeyBinding, KeyCategory, KeyHandler};
 pub(super) mod actions;
 pub mod binding;
 pub(super) mod instructions;
+pub(super) mod lesson_keys;
 pub(super) mod next_steps;
 
 use Key::Char as C;
@@ -74,9 +75,9 @@ pub const TABLE: &[KeyBinding] = &[
     Node.new_binding(&[C('i')], "SQL", Open(|m, v| Ok(Box::new(SqlWindow::new(selected_node_name(m, v)?)))))
         .hint(16)
         .help("run SQL on it"),
-    Node.new_binding(&[C('$')], "shell", Send(super::shell::open_on_selected_node))
+    Node.new_binding(&[C('$')], "shell", Send(super::shell::open))
         .hint(11)
-        .help("a shell on it, in a pane; Ctrl-] leaves the shell running"),
+        .help("a shell on it, or on the node of a lesson's step; Ctrl-] leaves the shell running"),
     Node.new_binding(&[C('e')], "files", Send(FilesWindow::open))
         .help("which lines of its files differ from PostgreSQL's defaults, and what each means"),
     Node.new_binding(&[C('L')], "logs", Open(|m, v| Ok(Box::new(LogsWindow::new(selected_node_name(m, v)?, false)))))
@@ -133,11 +134,7 @@ pub const TABLE: &[KeyBinding] = &[
     Writes
         .new_binding(&[C('D')], "watch", Open(|m, _| Ok(Box::new(CommandWindow::for_watch(m)))))
         .help("watch a query: its rows on every server side by side, with differences marked; or stop watching"),
-    Lesson
-        .new_binding(&[C(' '), C('.')], "next", Send(next_step))
-        .hint(1)
-        .continuing_lesson()
-        .help("continue the lesson"),
+    Lesson.new_binding(&[C(' '), C('.')], "next", Send(next_step)).continuing_lesson().help("continue the lesson"),
     Lesson
         .new_binding(DIGITS, "answer", Send(|_, _| Err("no question is asked now".to_owned())))
         .help("answer the lesson's question; while one is asked, 1 does that too"),
@@ -159,6 +156,9 @@ pub const TABLE: &[KeyBinding] = &[
     Lesson
         .new_binding(&[C('C')], "contents", Open(ContentsWindow::open))
         .help("all steps: what is done, where the lesson is, what comes; Enter goes to a step"),
+    Lesson
+        .new_binding(&[C('M')], "recipes", Open(RecipesWindow::open))
+        .help("at the last text: the recipes that it only names"),
     Lesson
         .new_binding(&[C('N')], "next lesson", Send(next_lesson))
         .help("after the end: close this lab and open the next lesson"),

@@ -6,9 +6,10 @@ use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
+use crate::model::commands::ShellCommand;
 use crate::model::failover::detector::FailoverCause;
 use crate::model::lab::journal::{Actor, Tone};
-use crate::model::lessons::script::Script;
+use crate::model::lessons::script::{Script, StepProgress};
 use crate::model::network::links::{LinkFault, LinkFaultKind};
 use crate::model::{Fault, LabStage, Model, Node};
 use crate::ui::class::ClassStatus;
@@ -170,6 +171,17 @@ fn status_message(screen: &ScreenLayout, model: Model, view: &View) -> Option<St
     // The lesson itself explains why one of its commands was refused, and what goes wrong in its lab.
     let is_the_lessons = last.actor == Actor::Script
         || (last.actor == Actor::Lab && model.shared.script.as_ref().is_some_and(|s| !s.is_over()));
+    // What the lesson's own shell commands print isn't meant for the learner.
+    let is_of_step = |script: &Script| {
+        matches!(script.progress, StepProgress::Running { .. })
+            || script.results.last().is_some_and(|step| step.after > newest)
+    };
+    if last.tone == Tone::Plain
+        && ShellCommand::is_shown_in(&last.text)
+        && model.shared.script.as_ref().is_some_and(is_of_step)
+    {
+        return None;
+    }
     let whole = last.tone == Tone::Bad && !is_the_lessons && model.shared.now.ms_since(last.at) < SHOW_IN_FULL_MS;
     if screen.pane(Panel::Journal).is_some_and(|pane| !whole || super::journal::fits_entry(pane.area, last)) {
         return None;
@@ -258,8 +270,7 @@ fn lab_state_spans(model: Model, view: &View, width: usize) -> Vec<Span<'static>
     }
     if model.shared.stage == LabStage::Live {
         // Without the heartbeat PostgreSQL's own delays show: the screen must say so.
-        let (word, style) = if model.heartbeat { ("heartbeat  ", theme.dim) } else { ("heartbeat off  ", theme.warn) };
-        spans.push(Span::styled(word, style));
+        spans.push(Span::styled(if model.heartbeat { "" } else { "heartbeat off  " }, theme.warn));
         spans.extend(model.detector.auto.is_some().then(|| Span::styled("auto-failover  ", theme.info)));
     }
     // On a narrow screen the answer to the last key goes before running commands.

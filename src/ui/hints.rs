@@ -8,6 +8,7 @@ use ratatui::text::Span;
 use crate::keys::Key;
 use crate::model::{LabStage, Model};
 use crate::ui::bindings::binding::KeyBinding;
+use crate::ui::bindings::lesson_keys::{allows_any_key, lesson_keys};
 use crate::ui::bindings::next_steps::{NextStep, next_steps};
 use crate::ui::bindings::{TABLE, binding_for};
 use crate::ui::theme::Theme;
@@ -28,18 +29,20 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let selected = view.selected_node(model).map(|node| &node.name);
     // A standby that has lost its primary must not become a second one.
     let is_repaired = steps.iter().any(|step| step.repairs && step.node == selected);
+    let script = if is_live { model.shared.script.as_ref() } else { None };
+    let of_lesson = script.map(|script| lesson_keys(script, model, view)).unwrap_or_default();
     let is_listed = |row: &&KeyBinding| {
         let key = row.keys[0];
-        let is_elsewhere = LAST.contains(&key) || steps.iter().any(|step| step.key == key);
-        is_live && !is_elsewhere && (!is_repaired || key != Key::Char('p'))
+        let is_elsewhere = LAST.contains(&key)
+            || row.continues_lesson()
+            || steps.iter().any(|step| step.key == key)
+            || of_lesson.iter().any(|(listed, _)| *listed == key);
+        is_live && script.is_none_or(allows_any_key) && !is_elsewhere && (!is_repaired || key != Key::Char('p'))
     };
     let placed = TABLE.iter().filter(is_listed).map(|row| (row.hint_position(model, view), row));
     let mut rows: Vec<(u8, &KeyBinding)> = placed.filter(|(position, _)| *position > 0).collect();
     rows.sort_by_key(|(position, _)| *position);
     let others = rows.into_iter().filter_map(|(_, row)| {
-        if row.continues_lesson() && (model.shared.script.is_none() || view.hides_lesson(model)) {
-            return None;
-        }
         let is_available = row.unavailable_reason(model, view).is_none();
         let hint = (is_available || area.width >= 120)
             .then(|| widgets::key_hint(row.keys[0], &row.label(model, view), theme))?;
@@ -51,7 +54,8 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let select =
         (selects && !steps.iter().any(|step| needs_selection(step, model, view))).then(|| arrows("node", theme));
     let hints = |repairs| steps.iter().filter(move |s| s.repairs == repairs).map(move |s| step_hint(s, model, view));
-    let shown = back.into_iter().chain(hints(true)).chain(select).chain(hints(false)).chain(others);
+    let of_lesson = of_lesson.iter().map(|(key, label)| widgets::key_hint(*key, label, theme));
+    let shown = back.into_iter().chain(of_lesson).chain(hints(true)).chain(select).chain(hints(false)).chain(others);
     // The blanks after the last key need no room.
     let mut line = widgets::hint_line(shown, (usize::from(area.width) + 2).saturating_sub(prose::width_of(&last)));
     line.extend(last);

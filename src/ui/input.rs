@@ -14,6 +14,17 @@ use crate::ui::{journal, layout, past, topology};
 impl View {
     /// Changes the view, and returns what the app has to do. While the past is shown, keys only seek or navigate; commands are refused.
     pub fn handle_input(&mut self, lab: &Lab, input: KeyInput) -> Option<Intent> {
+        if let KeyInput::Key(key) = input
+            && let Some(first) = self.first_letter_of_word(lab.group_at(self.group), key)
+        {
+            let undone = self.undo_letter(first).and_then(|key| self.dispatch_input(lab, KeyInput::Key(key)));
+            self.catch_typing(format!("{first}{key}"));
+            return undone;
+        }
+        self.dispatch_input(lab, input)
+    }
+
+    fn dispatch_input(&mut self, lab: &Lab, input: KeyInput) -> Option<Intent> {
         let Some(live) = self.past.as_ref().map(|past| past.live) else { return self.input(lab, input) };
         let key = if let KeyInput::Key(key) = input { Some(key).filter(|_| self.windows.is_empty()) } else { None };
         if let Some(seek) = key.and_then(|key| past::seek_for_key(key, live)) {
@@ -49,7 +60,10 @@ impl View {
                 self.toast = None;
                 match self.windows.last_mut().and_then(|window| window.input_line()) {
                     Some(line) => line.insert(text.trim_end()),
-                    None => self.show_toast(Tone::Warn, "pasted text does nothing here; `:` takes a command"),
+                    None => self.show_toast(
+                        Tone::Warn,
+                        "pasted text does nothing here; `$` opens a shell, and `:` takes a command",
+                    ),
                 }
             }
             KeyInput::Key(key) => return self.handle_key_press(lab, key),
@@ -72,7 +86,7 @@ impl View {
         } else if pane.panel == Panel::Cluster
             && let Some((group, node)) = topology::node_at(pane.area, lab, self, x, y)
         {
-            (self.group, self.node) = (group, Some(node));
+            self.select_node(group, node);
         }
     }
 
@@ -142,9 +156,8 @@ impl View {
             return None;
         }
         let done = match binding.handler {
-            KeyHandler::Action(make) => {
-                make(model, self).and_then(|command| self.submit(model, command.for_group(model.group_name.as_ref())))
-            }
+            KeyHandler::Action(make) => make(model, self)
+                .and_then(|command| self.submit_key(model, command.for_group(model.group_name.as_ref()))),
             KeyHandler::Open(make) => make(model, self).map(|window| {
                 self.windows.push(window);
                 None

@@ -10,6 +10,7 @@ use crate::ui::widgets::{skip_top_rows, top_rows};
 
 pub(super) mod lesson;
 mod sandbox;
+mod shell;
 
 /// Below this width and height the screen says so instead of drawing.
 pub(super) const MIN_SIZE: (u16, u16) = (60, 16);
@@ -17,12 +18,8 @@ pub(super) const MIN_SIZE: (u16, u16) = (60, 16);
 /// Columns and lines that a diagram needs, with its frame.
 const DIAGRAM: (u16, u16) = (80, 10);
 
-/// Lines of the shell pane with its title, at least: while it has the keys, and while it hasn't.
-const SHELL_FOCUSED: u16 = 7;
-const SHELL_UNFOCUSED: u16 = 3;
-
-/// Columns that the commands of a lesson are written for.
-const COMMAND_WIDTH: u16 = 80;
+/// Lines of a window with a prompt and an answer, at least.
+const WINDOW_HEIGHT: u16 = 7;
 
 /// The whole screen.
 pub(super) struct ScreenLayout {
@@ -38,12 +35,21 @@ pub(super) struct ScreenLayout {
     pub hints: Rect,
     /// The row above the keys. It has the timeline while the past is shown, and is a part of the body otherwise.
     pub timeline: Rect,
+    /// The rows of the shell's terminal. Its pane may show fewer.
+    pub terminal_rows: u16,
 }
 
 impl ScreenLayout {
     /// Where the panel is drawn, if it is.
     pub fn pane(&self, panel: Panel) -> Option<&Pane> {
         self.panes.iter().find(|p| p.panel == panel)
+    }
+
+    /// The rows above the lesson's panel, while that has instructions for the learner and they are enough for a window.
+    pub fn area_above_instructions(&self, model: Model) -> Option<Rect> {
+        let step = model.shared.script.as_ref()?.current_step()?;
+        let rows = self.pane(Panel::Lesson)?.area.y - self.header.y;
+        (step.by_learner && rows >= WINDOW_HEIGHT).then_some(Rect { height: rows, ..self.header })
     }
 }
 
@@ -55,7 +61,8 @@ pub(super) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayo
     let body = top_rows(skip_top_rows(area, 1 + status.height), area.height.saturating_sub(lines));
     let (large, body) = split_rows(body, if view.large { large_text::needed_height(body, model, view) } else { 0 });
     let lesson = view.has_lesson(model);
-    let mut all = PaneAllocator { panes: Vec::new(), model, view, status };
+    let mut all =
+        PaneAllocator { panes: Vec::new(), model, view, status, terminal_rows: body.height.saturating_sub(1) };
     match (body.width, body.height) {
         // The lesson's text, choices and hints belong to the large sentence.
         (_, 20..) if view.large && lesson => all.lay_out_lesson(body),
@@ -64,7 +71,7 @@ pub(super) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayo
             all.place_panel(Panel::Cluster, body);
         }
         _ if view.zoom || view.large => all.place_panel(view.focus, body),
-        _ if view.shown_shell().is_some() && !(lesson && all.shows_recipe()) => all.lay_out_with_shell(body),
+        _ if all.shows_shell(body) => all.lay_out_with_shell(body),
         _ if lesson => all.lay_out_lesson(body),
         // A page has the lesson's text outside the picture.
         _ if model.shared.script.is_some() => all.lay_out_cluster_and_panel(body),
@@ -73,7 +80,16 @@ pub(super) fn divide_screen(area: Rect, model: Model, view: &View) -> ScreenLayo
         _ => all.lay_out_narrow(body),
     }
     let (timeline, hints) = (line(area.height.saturating_sub(2)), line(area.height.saturating_sub(1)));
-    ScreenLayout { header: line(0), status: all.status, large, panes: all.panes, body, hints, timeline }
+    ScreenLayout {
+        header: line(0),
+        status: all.status,
+        large,
+        panes: all.panes,
+        body,
+        hints,
+        timeline,
+        terminal_rows: all.terminal_rows,
+    }
 }
 
 /// The screen at the size that the terminal reported last.
@@ -104,6 +120,7 @@ struct PaneAllocator<'a> {
     view: &'a View,
     /// The status rows, of which the cluster's line may take one.
     status: Rect,
+    terminal_rows: u16,
 }
 
 impl PaneAllocator<'_> {
@@ -133,42 +150,5 @@ impl PaneAllocator<'_> {
 
     fn has_groups(&self) -> bool {
         !self.model.shared.group_names.is_empty()
-    }
-
-    /// The cluster, the lesson and the shell. The focused shell's size doesn't depend on the text, so that its programs rarely redraw.
-    fn lay_out_with_shell(&mut self, body: Rect) {
-        use Panel as P;
-        let lesson = self.view.has_lesson(self.model);
-        let nodes = self.model.nodes.len().max(self.model.shared.group_names.len()) as u16;
-        let is_stacked = lesson && body.width < 2 * COMMAND_WIDTH;
-        let is_tight = is_stacked && body.height < 28;
-        let lines = match (is_tight, is_stacked) {
-            (true, _) => (nodes + 2).min(body.height / 3),
-            (false, true) => (nodes * 2 + 2).clamp(6, body.height / 3),
-            (false, false) => body.height * 40 / 100,
-        };
-        let (upper, rest) = split_rows(body, lines);
-        if is_tight || body.width < 78 {
-            self.place_panel(P::Cluster, upper);
-        } else {
-            self.lay_out_cluster_and_panel(upper);
-        }
-        if !is_stacked {
-            let (text, shell) = split_columns(rest, if lesson { COMMAND_WIDTH.max(body.width * 40 / 100) } else { 0 });
-            if lesson {
-                self.place_panel(P::Lesson, text);
-            }
-            return self.place_panel(P::Shell, shell);
-        }
-        // On a small screen the lesson's title lies on the cluster's lower border.
-        let rest = skip_top_rows(body, lines.saturating_sub(u16::from(is_tight)));
-        let shell = if is_tight { rest.height * 42 / 100 } else { rest.height / 2 };
-        let mut text = rest.height.saturating_sub(shell.max(SHELL_FOCUSED.min(rest.height / 2)));
-        if self.view.focus != P::Shell {
-            let page = top_rows(rest, rest.height.saturating_sub(SHELL_UNFOCUSED));
-            text = text.max(super::lesson::needed_height(page, self.model, self.view).min(page.height));
-        }
-        self.place_panel(P::Lesson, top_rows(rest, text));
-        self.place_panel(P::Shell, skip_top_rows(rest, text));
     }
 }

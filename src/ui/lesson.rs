@@ -7,22 +7,29 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Borders, Widget};
 
-use crate::model::lessons::condition::{Condition, Metric};
+use crate::model::lessons::condition::Metric;
 use crate::model::lessons::script::{Script, Step};
 use crate::model::work::exam::Grade;
 use crate::model::{Model, Stamp};
 use crate::report::learner::LearnerReport;
+use crate::scenario::recipes::related_recipes;
 use crate::ui::theme::Theme;
 use crate::ui::view::{Panel, View};
 use crate::ui::{markdown, metrics, prose, shop, widgets};
 
+mod goal;
+mod mistake;
 mod next;
 pub(super) mod sql_answers;
 pub(super) mod text;
+mod turn;
 pub mod words;
 
 /// Longer lines are hard to read.
 const MAX_TEXT_WIDTH: u16 = 110;
+
+/// An error takes at most so many lines from the text.
+const ERROR_LINES_MAX: usize = 3;
 
 /// The panel's parts, shared by drawing and paging.
 struct LessonPage {
@@ -40,14 +47,9 @@ impl LessonPage {
     fn of(area: Rect, script: &Script, model: Model, view: &View) -> Self {
         let inner = widgets::inset_horizontally(widgets::skip_top_rows(area, 1), 2);
         let inner = Rect { width: inner.width.min(MAX_TEXT_WIDTH), ..inner };
-        let mut lines = markdown::render(&text::current_narration(script), usize::from(inner.width), &view.theme);
-        // The first line of an answer says whether the learner's was right.
-        let revealed = script.displayed_text_step().and_then(Step::revealed_question_index);
-        if let Some((first, is_right)) = lines.first_mut().zip(revealed.and_then(|at| script.is_answered_correctly(at)))
-        {
-            let colour = if is_right { view.theme.good } else { view.theme.bad };
-            first.spans.iter_mut().for_each(|span| span.style = span.style.patch(colour));
-        }
+        let width = usize::from(inner.width);
+        let mut lines = mistake::text_lines(script, model, width, &view.theme)
+            .unwrap_or_else(|| narration_lines(script, model, width, &view.theme));
         let mut foot = footer_lines(script, model, inner, &lines, view);
         // The keys that would continue apply to the present.
         if let Some(last) = foot.last_mut().filter(|_| view.past.is_some() && script.is_over()) {
@@ -75,6 +77,24 @@ impl LessonPage {
     }
 }
 
+fn narration_lines(script: &Script, model: Model, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+    let mut lines = markdown::render(&text::current_narration(script), width, theme);
+
+    // The first line of an answer says whether the learner's was right.
+    let revealed = script.displayed_text_step().and_then(Step::revealed_question_index);
+    if let Some((first, is_right)) = lines.first_mut().zip(revealed.and_then(|at| script.is_answered_correctly(at))) {
+        let colour = if is_right { theme.good } else { theme.bad };
+        first.spans.iter_mut().for_each(|span| span.style = span.style.patch(colour));
+    }
+
+    if script.is_text_stale(model.shared.now) && script.reread.is_none() {
+        for span in lines.iter_mut().flat_map(|line| &mut line.spans) {
+            span.style = theme.dim.crossed_out();
+        }
+    }
+    lines
+}
+
 /// Fits a text into so many lines, and returns whether one is left for the rule below it. It gives up the blank line after its heading,
 /// then the rule, then its other blank lines. If even that isn't enough, it has pages.
 fn squeeze_text(lines: &mut Vec<Line<'_>>, height: usize) -> bool {
@@ -99,6 +119,20 @@ fn filled_line_count(text: &[Line<'_>]) -> usize {
 pub(super) fn needed_height(area: Rect, model: Model, view: &View) -> u16 {
     let Some(script) = &model.shared.script else { return 0 };
     LessonPage::of(area, script, model, view).full_height as u16 + 1
+}
+
+/// Lines that the panel can't do without: for its text without blank lines, or else for the last hint, and for all below it.
+pub(super) fn essential_height(area: Rect, model: Model, view: &View) -> u16 {
+    let Some(script) = &model.shared.script else { return 0 };
+    let page = LessonPage::of(area, script, model, view);
+    let last_hint = script.current_step().and_then(|step| step.hints.get(script.hints.checked_sub(1)?));
+    let text_height = match last_hint {
+        Some(hint) if script.has_open_task() => {
+            markdown::render(&text::as_hint(hint), usize::from(page.text.width), &view.theme).len() + 1
+        }
+        _ => filled_line_count(&page.lines).max(2),
+    };
+    (1 + text_height + page.foot.len()) as u16
 }
 
 /// The first line of the next page in this area; None where the text ends on this one.
@@ -193,12 +227,7 @@ fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec
         .iter()
         .filter(|metric| !script.has_open_task() || goal.iter().all(|condition| condition.metric() != *metric));
     let sign = |is_met: bool| if is_met { ("✔\u{a0}", theme.good) } else { ("○\u{a0}", theme.warn) };
-    let asked = |(n, condition): (usize, &Condition)| {
-        (sign(script.met.get(n) == Some(&true)), view.describe_goal(condition, model))
-    };
-    let queried = script.current_goal_queries().map(|(query, read)| (sign(query.is_met(read)), query.describe(read)));
-    // The instructions of a "Your turn" say enough.
-    let all = queried.chain(goal.iter().enumerate().map(asked)).filter(|_| script.has_open_task());
+    let all = goal::parts(script, model, view).into_iter().map(|(is_met, text)| (sign(is_met), text));
     let mut spans = Vec::new();
     let current = |metric: &Metric| {
         let sign = if metric.reports_loss(model) { ("✖\u{a0}", theme.bad) } else { ("◆\u{a0}", theme.key) };
@@ -226,11 +255,17 @@ fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec
 fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let (width, height) = (usize::from(area.width), area.height);
+    if let Some(mistake) = script.shown_mistake(model.shared.now) {
+        return mistake::offer_lines(mistake, width, view);
+    }
     let mut lines = metric_lines(script, model, width, view);
     if matches!(model.shared.exam, Some((_, Grade::Running, _))) {
         lines.extend(shop::activity_lines(model, width, theme));
     }
-    lines.extend(quiz_choice_lines(script, width, theme));
+    // Beside a shell, the commands need the lines of a question that is answered.
+    if view.focused_shell().is_none() || !script.is_learners_turn() {
+        lines.extend(quiz_choice_lines(script, width, theme));
+    }
     let vote = view.audience.as_ref().and_then(|audience| audience.describe_votes(script, false));
     lines.extend(vote.iter().flat_map(|vote| prose::wrap(vote, theme.info, width)));
     let above = lines.len();
@@ -238,16 +273,26 @@ fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], vi
     let checked = |step: &Step| !step.is_text() && (step.has_check() || step.kind_name() == "wait");
     let last = script.steps.iter().zip(&script.results).rev().find(|(step, result)| !result.ok || checked(step));
     if let Some((step, result)) = last.filter(|(_, result)| !result.ok) {
-        let most = if script.fatal_step_index().is_some() { usize::from(height.saturating_sub(5).max(1)) } else { 3 };
+        let most = if script.fatal_step_index().is_some() {
+            usize::from(height.saturating_sub(5).max(1))
+        } else {
+            ERROR_LINES_MAX
+        };
         let mut evidence = prose::wrap_spans(&[span!(theme.bad; "✖ {}", result.describe(step))], width, 2);
         prose::truncate_lines(&mut evidence, most, width);
         lines.extend(evidence);
     }
-    if script.is_text_stale(model.shared.now) {
+    if let Some(error) = script.last_error.as_ref().filter(|_| !script.is_over()) {
+        let mut error = prose::wrap_spans(&[span!(theme.bad; "✖ {error}")], width, 2);
+        prose::truncate_lines(&mut error, ERROR_LINES_MAX, width);
+        lines.extend(error);
+    }
+    lines.extend(related_recipes_lines(script, width, view));
+    if script.is_text_stale(model.shared.now) && script.suspending_command(model.shared.now).is_none() {
         lines.push(Line::styled("▲ Out of date: the cluster has changed since.", theme.warn));
     }
     match (script.fatal_step_index(), script.reread) {
-        (Some(at), None) => lines.extend(failed_step_lines(script, at, width, theme)),
+        (Some(_), None) => lines.extend(failed_step_lines(width, theme)),
         (None, None) if script.is_over() => lines.extend(finished_lesson_lines(script, width, view)),
         // The keys of a task don't apply in the shell, and its text needs the line.
         (None, None) if view.focused_shell().is_some() && script.has_open_task() => {}
@@ -260,10 +305,25 @@ fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], vi
     lines
 }
 
+/// The titles of the recipes that are behind a key.
+fn related_recipes_lines(script: &Script, width: usize, view: &View) -> Vec<Line<'static>> {
+    let titles: Vec<&str> = related_recipes(script).map(|recipe| recipe.title.as_str()).collect();
+    if titles.is_empty() || !view.medium.has_keys() {
+        return Vec::new();
+    }
+    let mut lines = next::badged_lines(
+        Span::raw(""),
+        &format!("`M` shows more recipes: {}", titles.join(" · ")),
+        width,
+        &view.theme,
+    );
+    prose::truncate_lines(&mut lines, 1, width);
+    lines
+}
+
 /// The keys that help are a span after the first: in the past they are cut off.
-fn failed_step_lines(script: &Script, step_index: usize, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let badge =
-        widgets::badge(&format!("✖ Stopped at step {} of {}", step_index + 1, script.steps.len()), theme.badge_bad);
+fn failed_step_lines(width: usize, theme: &Theme) -> Vec<Line<'static>> {
+    let badge = widgets::badge("✖ The lesson has stopped", theme.badge_bad);
     let offer = "[ restarts the chapter, X leaves";
     match width {
         ..60 => vec![Line::from(badge), line!["", Span::styled(offer, theme.key)]],

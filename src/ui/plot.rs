@@ -218,6 +218,10 @@ pub(super) fn draw_marks(buf: &mut Buffer, area: Rect, axis: TimeAxis, marks: &[
         // Where no place is empty, a label may cross the lines of other marks.
         let is_free = |x: u16, y: u16| buf.cell((x, y)).is_some_and(|cell| [" ", "┊"].contains(&cell.symbol()));
         let crossing = |&(x, y): &(u16, u16)| (x..x + width as u16).all(|x| x < area.right() && is_free(x, y));
+        // Two labels must not read as one word.
+        let is_text =
+            |x: u16, y: u16| buf.cell((x, y)).is_some_and(|cell| cell.symbol().is_ascii() && cell.symbol() != " ");
+        let spots = || spots().filter(|&(x, y)| !is_text(x.saturating_sub(1), y) && !is_text(x + width as u16, y));
         let found = spots().find(|(x, y)| is_blank(buf, area, *x, *y, width)).or_else(|| spots().find(crossing));
         if let Some((x, y)) = found {
             draw_text_at(buf, area, x, y, label, theme.dim);

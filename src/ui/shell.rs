@@ -5,18 +5,24 @@ use std::fmt;
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::macros::{line, span};
+use ratatui::macros::span;
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::Span;
 use ratatui::widgets::{Borders, Widget};
 use tui_term::widget::{Cursor, PseudoTerminal};
 
 use crate::keys::{Intent, KeyInput};
-use crate::model::lessons::script::StepProgress;
 use crate::model::{Lab, LabStage, Model, NodeName};
 use crate::ui::layout::MIN_SIZE;
 use crate::ui::view::{KeyResult, Panel, View};
-use crate::ui::{layout, lesson, widgets};
+use crate::ui::{layout, widgets};
+pub use lesson::ExpectedKey;
+
+mod lesson;
+
+/// In a lesson, these keys of a shell go to the next shell, and show a hint.
+pub(super) const NEXT_SHELL_KEY: &str = "F2";
+const HINT_KEY: &str = "F3";
 
 /// Lines that are kept after they have scrolled out of the pane.
 const SCROLLBACK_LINES: usize = 2_000;
@@ -26,6 +32,8 @@ pub struct ShellScreen {
     pub node: NodeName,
     /// Why the shell is no longer running. Its last output stays until the user has read it.
     pub ended: Option<String>,
+    /// Whether something was typed since the last output: the screen doesn't show it yet.
+    pub has_unanswered_input: bool,
     parser: vt100::Parser<Replies>,
 }
 
@@ -62,6 +70,7 @@ impl ShellScreen {
         Self {
             node,
             ended: None,
+            has_unanswered_input: false,
             parser: vt100::Parser::new_with_callbacks(24, 80, SCROLLBACK_LINES, Replies::default()),
         }
     }
@@ -73,6 +82,7 @@ impl ShellScreen {
 
     /// Takes the shell's output. Returns what the terminal answers.
     pub fn process_output(&mut self, output: &[u8]) -> Vec<u8> {
+        self.has_unanswered_input = false;
         self.parser.process(output);
         std::mem::take(&mut self.parser.callbacks_mut().0)
     }
@@ -130,6 +140,10 @@ pub struct ShellPane {
     pub screens: Vec<ShellScreen>,
     /// The node whose shell is in the pane; None while the pane is hidden.
     pub shown: Option<NodeName>,
+    /// What the lesson waited for in the last frame.
+    pub expected_key: ExpectedKey,
+    /// Whether a shell was entered or typed in since the lesson's text appeared.
+    pub is_used_since_text: bool,
 }
 
 impl ShellPane {
@@ -154,6 +168,7 @@ impl View {
     /// Shows this node's shell, and gives it the keys.
     pub fn enter_shell(&mut self, node: NodeName) {
         (self.shell.shown, self.zoom, self.large) = (Some(node), false, false);
+        self.shell.is_used_since_text = true;
         self.focus_on(Panel::Shell);
     }
 
@@ -174,8 +189,8 @@ impl View {
     /// The columns and rows of the pane's terminal while it has the keys. Otherwise the pane may be smaller, and shows a part of it.
     pub fn focused_shell_size(&self, lab: &Lab) -> Option<(u16, u16)> {
         self.focused_shell().filter(|_| self.size.0 >= MIN_SIZE.0 && self.size.1 >= MIN_SIZE.1)?;
-        let area = layout::layout_at_last_size(lab.group_at(self.group), self).pane(Panel::Shell)?.area;
-        Some((area.width, area.height.saturating_sub(1)))
+        let screen = layout::layout_at_last_size(lab.group_at(self.group), self);
+        Some((screen.pane(Panel::Shell)?.area.width, screen.terminal_rows))
     }
 
     /// Scrolls the lesson's text down by so many lines, or up.
@@ -184,7 +199,7 @@ impl View {
         let Some(area) = layout::layout_at_last_size(model, self).pane(Panel::Lesson).map(|pane| pane.area) else {
             return;
         };
-        let first = lesson::first_line_shown(area, model, self);
+        let first = super::lesson::first_line_shown(area, model, self);
         self.scroll.insert(Panel::Lesson, first.saturating_add_signed(lines));
     }
 
@@ -205,15 +220,15 @@ impl View {
     }
 }
 
-/// The key's handler: asks for the shell of the selected node.
-pub(super) fn open_on_selected_node(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+/// The key's handler: asks for the shell of the selected node, or for the one that the lesson's step needs.
+pub(super) fn open(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
     if model.shared.read_only {
         return Err("a shell can change the lab, and --read-only refuses every action".to_owned());
     }
     if model.shared.stage != LabStage::Live {
         return Err("the lab is not running yet".to_owned());
     }
-    Ok(Some(Intent::Shell(view.require_selected_node(model)?.name.clone())))
+    Ok(Some(Intent::Shell(view.node_for_shell(model).ok_or("there is no node for a shell")?)))
 }
 
 /// Draws a title line and the terminal. There is no frame at the sides: programs get the full width, and copied text is clean.
@@ -222,10 +237,12 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     let (theme, terminal, focused) = (&view.theme, shell.terminal(), view.focused_shell().is_some());
     widgets::clear_area(buf, area, theme);
     widgets::panel_block(format!("Shell on {}", shell.node), focused, theme).borders(Borders::TOP).render(area, buf);
-    let note = match (&shell.ended, terminal.scrollback(), view.selected_node(model)) {
+    let needed = lesson::needed_instead_of(&shell.node, model);
+    let note = match (&shell.ended, terminal.scrollback(), view.node_for_shell(model)) {
         (Some(why), ..) => span!(theme.bad; "{why}"),
         (None, lines @ 1.., _) => span!(theme.warn; "scrolled back by {lines}"),
-        (None, 0, Some(node)) if !focused => span!(theme.key; "$ types on {}  Esc hides", node.name),
+        (None, 0, Some(node)) if !focused => span!(theme.key; "$ types on {node}  Esc hides"),
+        _ if let Some(node) = needed => span!(theme.warn; "this step is for {node}: {NEXT_SHELL_KEY} goes there"),
         _ => Span::raw(""),
     };
     if note.width() > 0 {
@@ -255,20 +272,37 @@ pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
 
 /// The last line while a shell has the keys: the few keys that don't go to it.
 pub(super) fn draw_key_hints(buf: &mut Buffer, area: Rect, shell: &ShellScreen, model: Model, view: &View) {
-    let script = model.shared.script.as_ref();
-    let lesson_waits = script.is_some_and(|script| {
-        script.is_over() || matches!(script.progress, StepProgress::Reading(_) | StepProgress::Asking(_))
-    });
-    let hints: &[(&str, &str)] = match script {
-        _ if shell.ended.is_some() => &[("Enter", "closes the pane; then $ starts a new shell")],
-        Some(_) if lesson_waits => &[("Ctrl-]", "or F12 leaves the shell: do that first, the lesson waits for a key")],
-        Some(_) => &[("Ctrl-]", "or F12 leaves"), ("Shift-↑↓", "lesson text"), ("PgUp", "scrolls"), ("F9", "zoom")],
-        None => {
-            &[("Ctrl-]", "or F12 leaves the shell running"), ("PgUp", "scrolls"), ("F9", "zoom"), ("exit", "ends it")]
+    let mut hints: Vec<(&str, String)> = Vec::new();
+    let mut add = |key, label: &str| hints.push((key, label.to_owned()));
+    match &model.shared.script {
+        _ if shell.ended.is_some() => add("Enter", "closes the pane; then $ starts a new shell"),
+        Some(script) => {
+            match view.shell.expected_key {
+                ExpectedKey::Space if shell.is_at_empty_prompt() => add("Space", "continues"),
+                ExpectedKey::Digit if shell.is_at_empty_prompt() => add("1-9", "answers"),
+                ExpectedKey::Space | ExpectedKey::Digit => add("Ctrl-C", "clears the line for the lesson"),
+                ExpectedKey::None | ExpectedKey::NoLesson => {}
+            }
+            if let Some(node) = lesson::node_after(&shell.node, model) {
+                add(NEXT_SHELL_KEY, &format!("shell on {node}"));
+            }
+            if script.has_hints_left() {
+                add(HINT_KEY, "hint");
+            } else if script.can_show_solution() {
+                add(HINT_KEY, "solution");
+            }
+            add("Ctrl-]", "or F12 leaves");
+            add("PgUp", "scrolls");
+            add("Shift-↑↓", "text");
+            add("F9", "zoom");
         }
-    };
-    let spans = hints.iter().map(|(key, label)| [span!(view.theme.key; "{key}"), span!(" {label}  ")]);
-    let mut line = line![" "];
-    line.extend(spans.flatten());
-    widgets::line(buf, area, line);
+        None => {
+            add("Ctrl-]", "or F12 leaves the shell running");
+            add("PgUp", "scrolls");
+            add("F9", "zoom");
+            add("exit", "ends it");
+        }
+    }
+    let spans = hints.into_iter().map(|(key, label)| [span!(view.theme.key; "{key}"), span!(" {label}  ")]);
+    widgets::line(buf, area, widgets::hint_line(spans, usize::from(area.width) + 2));
 }

@@ -8,7 +8,7 @@ use ratatui::style::Style;
 use ratatui::text::Line;
 
 use crate::model::basics::terms::SyncState;
-use crate::model::basics::text::singular_or_plural;
+use crate::model::basics::text::{count_with_noun, singular_or_plural};
 use crate::model::failover::handover::Timeline;
 use crate::model::network::links::{LinkEnd, LinkFaultKind};
 use crate::model::nodes::sample::{Role, Sample};
@@ -470,8 +470,8 @@ fn describe_node_activity(
     }
     if node.is_restored {
         return match model.restored_writes(node) {
-            Some(writes) if writes.missing > 0 => format!("{} missing", writes.missing),
-            Some(writes) => format!("copy, has {}", writes.present),
+            Some(writes) if writes.missing > 0 => format!("lacks {}", count_with_noun(writes.missing, "write")),
+            Some(writes) => format!("has {}", count_with_noun(writes.present, "write")),
             None => "restored copy".to_owned(),
         };
     }

@@ -159,7 +159,8 @@ impl Diagram<'_> {
         let travel = format_trace_time(event.travel_us());
         let timed = [format!(" {mark}{word} ({travel}) "), format!("{mark}{word} {}", travel.replace(' ', ""))];
         let plain = [format!(" {mark}{word} "), format!("{}{word}", mark.trim()), word.to_owned()];
-        let labels = timed.into_iter().filter(|_| event.is_slow()).chain(plain);
+        let combined = self.trace.stages_reported_together(event).map(|stages| format!(" {mark}{stages} "));
+        let labels = timed.into_iter().filter(|_| event.is_slow()).chain(combined).chain(plain);
         let shaft = if from < to { from + 1..to - 1 } else { to + 2..from };
         lanes.draw_label(buf, line, shaft, labels.collect(), style);
         let is_marked = releases || event.message == TraceMessage::Answer;

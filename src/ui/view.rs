@@ -16,8 +16,10 @@ use crate::ui::bindings::actions::why_next_step_is_blocked;
 use crate::ui::class::{ClassStatus, Schedule};
 use crate::ui::next_lesson::NextLesson;
 use crate::ui::shell::ShellPane;
+use crate::ui::stray_typing::PressedLetter;
 use crate::ui::theme::{ColourMode, Glyphs, Shade, Theme};
 use crate::ui::windows::input_line::InputLine;
+use crate::ui::windows::sql::SqlWindow;
 
 /// A panel of the main screen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -197,6 +199,11 @@ pub trait Window: Any + Debug + Send {
         None
     }
 
+    /// Whether it leaves the lesson's panel visible while that tells the learner what to type.
+    fn stays_above_lesson(&self) -> bool {
+        false
+    }
+
     /// Whether Esc currently does something other than close the window.
     fn handles_esc(&self) -> bool {
         false
@@ -298,6 +305,14 @@ pub struct View {
     pub latest_incidents: Vec<IncidentLog>,
     /// Whether the graph shows lag as time; else in bytes.
     pub lag_as_time: bool,
+    /// The step of the lesson that was the current one in the last frame, and whether it was the learner's turn.
+    pub step: Option<(usize, bool)>,
+    /// Whether the user has selected a node during that step.
+    pub is_node_chosen: bool,
+    /// When the key that is about to be handled was pressed, in milliseconds; None if it didn't come from the terminal.
+    pub key_pressed_at_ms: Option<u64>,
+    /// The last key, if it may be the first letter of a word.
+    pub last_letter: Option<PressedLetter>,
 }
 
 impl View {
@@ -310,6 +325,13 @@ impl View {
     pub fn selected_node<'a>(&self, model: Model<'a>) -> Option<&'a Node> {
         let chosen = self.node.as_ref().and_then(|name| model.group.node(name));
         chosen.or_else(|| model.group.primary_node()).or_else(|| model.group.nodes.first())
+    }
+
+    /// Selects a node for the user.
+    pub(super) fn select_node(&mut self, group: usize, node: NodeName) {
+        self.group = group;
+        self.node = Some(node);
+        self.is_node_chosen = true;
     }
 
     /// The selected node, for a key that needs one.
@@ -393,10 +415,31 @@ impl View {
             self.toast.take_if(|toast| toast.text.ends_with(&why));
         }
         let text = model.shared.script.as_ref().and_then(Script::displayed_text_index);
-        if std::mem::replace(&mut self.text, text) != text {
+        let is_new_text = std::mem::replace(&mut self.text, text) != text;
+        if is_new_text {
             self.scroll.remove(&Panel::Lesson);
             self.scroll.remove(&Panel::Trace);
             self.focus_what_lesson_mentions(lab);
+        }
+        self.follow_step(model);
+        self.sync_shell_with_lesson(model, is_new_text);
+    }
+
+    /// When a turn is done, the SQL window makes way for the next text.
+    fn follow_step(&mut self, model: Model) {
+        let step = model
+            .shared
+            .script
+            .as_ref()
+            .map(|script| (script.at, script.current_step().is_some_and(|step| step.by_learner)));
+        let before = std::mem::replace(&mut self.step, step);
+        if before == step {
+            return;
+        }
+        self.is_node_chosen = false;
+        let was_turn = before.is_some_and(|(_, is_turn)| is_turn);
+        if was_turn && self.top_window::<SqlWindow>().is_some_and(|window| window.input.text.is_empty()) {
+            self.windows.pop();
         }
     }
 

@@ -12,6 +12,7 @@ pub mod help;
 pub mod input_line;
 pub mod link;
 pub mod logs;
+pub mod recipes;
 pub mod rule;
 pub mod share;
 pub mod shared_rows;

@@ -153,7 +153,14 @@ fn verdict_lines(model: Model, v: &Verification, width: usize, theme: &Theme) ->
     };
     let time_first = !first.is_empty();
     let mut spans = vec![Span::styled(first, theme.warn)];
-    spans.extend(spans_by_severity(losses, theme));
+    let mut losses = spans_by_severity(losses, theme);
+    if v.lost > 0
+        && let Some(loss) = losses.first_mut()
+    {
+        *loss = widgets::badge(&format!("✖ {}", loss.content.trim_end()), theme.badge_bad);
+        losses.insert(1, Span::raw(" "));
+    }
+    spans.extend(losses);
     let (sign, style) = match v.verdict {
         Verdict::Sound if v.is_healthy() => ("✔", theme.badge_good),
         Verdict::Sound => ("▲", theme.badge_warn),
@@ -161,7 +168,10 @@ fn verdict_lines(model: Model, v: &Verification, width: usize, theme: &Theme) ->
         Verdict::Broken(_) => ("✖", theme.badge_bad),
     };
     let (guarantees, why) = v.guarantee_status();
-    spans.extend([widgets::badge(&format!("{sign} {guarantees}"), style), Span::raw(" ")]);
+    // That lost writes broke no guarantee is no news to stand out.
+    if v.lost == 0 || v.verdict != Verdict::Sound {
+        spans.extend([widgets::badge(&format!("{sign} {guarantees}"), style), Span::raw(" ")]);
+    }
     spans.extend(why.map(|why| span!(theme.warn; "{}. ", capitalize(&why))));
     spans.extend(spans_by_severity(aside, theme));
     if !time_first {

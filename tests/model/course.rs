@@ -1,7 +1,9 @@
 //! What learners take to their own servers: the real command of each turn, and the recipes at the end. And what they must not see too early.
 
+use std::collections::BTreeSet;
 use std::fs;
 
+use replab::keys::Key;
 use replab::model::commands::Command;
 use replab::model::lab::messages::Msg;
 use replab::model::lessons::script::{Script, Step, StepKind, StepProgress, StepResult};
@@ -9,11 +11,13 @@ use replab::model::work::exam::{Grade, Trial};
 use replab::model::work::shop::ShopActivity;
 use replab::model::{Lab, update};
 use replab::recording::messages;
+use replab::scenario::recipes::SHIPPED_RECIPES;
 use replab::scenario::{self, SHIPPED};
 
 use crate::readable::{reads, words};
-use crate::screens::{picture, view};
+use crate::screens::{picture, press, view};
 use crate::support::models;
+use crate::support::screen::shown_commands;
 
 /// The recorded lab when each of these steps begins, with the texts that the lesson has today.
 fn labs_at(name: &str, is_wanted: impl Fn(&Step) -> bool) -> Vec<Lab> {
@@ -53,45 +57,82 @@ fn every_turn_shows_its_real_command_on_the_usual_screen() {
             turns += 1;
             let script = lab.shared.script.as_mut().unwrap();
             script.progress = StepProgress::AwaitingLearner(lab.shared.now);
-            let commands = script.current_step().unwrap().commands().to_vec();
             let drawn = picture(&lab, &view(), (80, 24));
-            for command in commands {
-                // These two commands consist of a node and the real command.
-                let typed = match command.to_string().splitn(3, ' ').collect::<Vec<_>>()[..] {
-                    ["sql" | "shell", _, typed] => Some(typed.to_owned()),
-                    _ => command.by_hand(lab.first_group()),
-                };
-                let is_shown = typed.is_some_and(|typed| words(&drawn).contains(&words(&typed.replace('`', ""))));
-                if !is_shown || drawn.contains("lines more") {
-                    wrong.push(format!("{name}, {command}:\n{drawn}"));
-                }
+            if !shows_real_command(&lab, &drawn) || drawn.contains("lines more") {
+                wrong.push(format!("{name}:\n{drawn}"));
             }
         }
     }
     assert!(turns > 50 && wrong.is_empty(), "{} of {turns} turns:\n{}", wrong.len(), wrong.join("\n"));
 }
 
-#[test]
-fn real_commands_name_the_servers_of_the_moment() {
-    let by_hand = |lab: &Lab, command: &str| command.parse::<Command>().unwrap().by_hand(lab.first_group());
-    let (before, after) = (models::live(2, ""), models::promoted());
-    assert_eq!(
-        by_hand(&before, "sync first 1 (s1)").unwrap(),
-        "on p: `ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (s1)'; SELECT pg_reload_conf();`"
-    );
-    let new = after.groups[0].primary.as_ref().unwrap();
-    assert!(new.as_str() != "p" && by_hand(&after, "sync off").unwrap().starts_with(&format!("on {new}: ")));
-    assert!(by_hand(&after, "rejoin p").unwrap().contains(&format!("--source-server 'host={new} ")));
-    assert_eq!(by_hand(&before, "reset"), None);
+/// The lines to type, or the key that shows them; the statement; or else an example that says that it is one.
+fn shows_real_command(lab: &Lab, drawn: &str) -> bool {
+    let script = lab.shared.script.as_ref().unwrap();
+    let to_type = script.lines_to_type(lab.first_group());
+    if !to_type.is_empty() {
+        let joined = |(node, command): (String, String)| format!("{node}$ {}", command.replace("\\\n", ""));
+        let shown: Vec<String> = shown_commands(drawn).into_iter().map(joined).collect();
+        let wanted: Vec<String> = to_type.iter().map(|line| format!("{}$ {}", line.node, line.script)).collect();
+        return shown == wanted || drawn.contains("By hand $ opens a shell, and shows");
+    }
+
+    let command = &script.current_step().unwrap().commands()[0];
+    match command.sql() {
+        Some(sql) => words(drawn).contains(&words(&sql.text)),
+        None => drawn.contains("Example only"),
+    }
 }
 
 #[test]
-fn every_lesson_ends_with_recipes_that_are_seen_whole() {
+fn real_commands_name_the_servers_of_the_moment() {
+    let by_hand = |lab: &Lab, command: &str| {
+        let lines = command.parse::<Command>().unwrap().by_hand(lab.first_group())?.lines;
+        Some(lines.into_iter().map(|line| Command::from(line).as_typed()).collect::<Vec<_>>().join("\n"))
+    };
+    let (before, after) = (models::live(2, ""), models::promoted());
+    assert_eq!(
+        by_hand(&before, "sync first 1 (s1)").unwrap(),
+        r#"p$ psql -c "ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (s1)'" -c "SELECT pg_reload_conf()""#
+    );
+    let new = after.groups[0].primary.as_ref().unwrap().as_str();
+    assert!(new != "p" && by_hand(&after, "sync off").unwrap().starts_with(&format!("{new}$ ")));
+    assert!(by_hand(&after, "rejoin p").unwrap().contains(&format!("host=${}_HOST ", new.to_uppercase())));
+    assert_eq!([by_hand(&before, "reset"), by_hand(&before, "cut p s1")], [None, None]);
+}
+
+#[test]
+fn a_recipe_is_shown_in_one_lesson_and_named_in_the_others() {
+    let mut shown = BTreeSet::new();
+    for (name, _) in SHIPPED {
+        let steps = scenario::load(name).unwrap().script.steps;
+        let recipes: Vec<&Step> = steps.iter().filter(|step| step.is_recipe()).collect();
+        let has_related = steps.iter().any(|step| !step.related_recipes.is_empty());
+        assert!(recipes.len() <= 2 && (has_related || !recipes.is_empty()), "{name}");
+        assert!(recipes.is_empty() || !name.starts_with("01"), "the first lesson stays gentle");
+        for step in recipes {
+            let StepKind::Say(text) = &step.kind else { panic!("{name}: {step:?}") };
+            assert!(shown.insert(text.split("**").nth(1).unwrap().to_owned()), "{name} repeats {text}");
+        }
+    }
+}
+
+#[test]
+fn recipes_and_the_key_for_the_others_are_seen_whole() {
+    let mut wrong = Vec::new();
     for (name, _) in SHIPPED {
         let script = scenario::load(name).unwrap().script;
-        assert!(script.steps.last().unwrap().is_recipe(), "{name} has no `own_server`");
-        for (at, step) in script.steps.iter().enumerate().filter(|(_, step)| step.is_recipe()) {
-            let StepKind::Say(text) = &step.kind else { panic!("{name}: {step:?}") };
+        for (at, step) in script.steps.iter().enumerate() {
+            let StepKind::Say(text) = &step.kind else { continue };
+            let mut wanted = Vec::new();
+            if step.is_recipe() {
+                wanted.extend(text.split("```").nth(1).unwrap().lines());
+                wanted.extend(text.lines().last().map(|link| link.trim_matches(['<', '>'])));
+            }
+            if !step.related_recipes.is_empty() {
+                wanted.push("M shows");
+            }
+
             let mut lab = reads(&script, at);
             if at + 1 == script.steps.len() {
                 // The last one stays above the result, which takes a line more.
@@ -101,12 +142,34 @@ fn every_lesson_ends_with_recipes_that_are_seen_whole() {
             }
             for size in [(80, 24), (120, 35)] {
                 let drawn = picture(&lab, &view(), size);
-                let code = text.split("```").nth(1).unwrap().lines();
-                for line in code.chain(text.lines().last()) {
-                    assert!(drawn.contains(line), "{name}: {line}\n{drawn}");
-                }
+                wrong.extend(
+                    wanted.iter().find(|line| !drawn.contains(*line)).map(|line| format!("{name}: {line}\n{drawn}")),
+                );
             }
         }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn a_key_shows_each_recipe_that_a_lesson_only_names() {
+    for recipe in SHIPPED_RECIPES.iter() {
+        let lesson = format!("title = 'T'\nsummary = 'S'\nsee_also = '{}'\n[[step]]\nsay = 'Hello'", recipe.name);
+        let lab = reads(&scenario::parse("t", &lesson).unwrap().script, 0);
+        let mut view = view();
+        press(&mut view, &lab, Key::Char('M'));
+        let pages = lab.shared.script.as_ref().unwrap().steps[0].related_recipes.len();
+        let is_whole = (0..pages).any(|_| {
+            let drawn = picture(&lab, &view, (80, 24));
+            press(&mut view, &lab, Key::Right);
+            recipe
+                .commands
+                .lines()
+                .chain(recipe.query.lines())
+                .chain([&*recipe.manual])
+                .all(|line| drawn.contains(line))
+        });
+        assert!(is_whole, "{}", recipe.name);
     }
 }
 

@@ -32,7 +32,7 @@ fn reads(mut model: Lab, words: &str, at: &[&str]) -> Lab {
 /// Nodes and the panels that are there anyway: the marked picture has each letter and digit of the one without marks.
 #[test]
 fn highlight_hides_nothing() {
-    let clusters = [models::frozen(), models::links(), models::promoted(), models::busy(), models::live(6, "")];
+    let clusters = vec![models::frozen(), models::links(), models::promoted(), models::busy(), models::live(6, "")];
     for mut model in clusters {
         // A message may lie elsewhere where something is marked.
         model.shared.journal = Journal::default();

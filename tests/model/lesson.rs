@@ -1,5 +1,6 @@
 //! A lesson as it plays, driven by messages alone: questions, hints, going back, chapters, SQL and its sessions.
 
+mod feedback;
 mod goals;
 mod homework;
 mod keys;
@@ -91,7 +92,7 @@ impl Lab {
         for effect in update(&mut self.model, Stamp(self.at), msg) {
             match effect {
                 Effect::Run(id, action) => self.actions.push((id, action)),
-                Effect::Query(run, _) => self.queries.push(run),
+                Effect::Query(run, _) | Effect::CheckConfigFiles(run, _) => self.queries.push(run),
                 Effect::CloseSql => self.closed = true,
                 _ => {}
             }

@@ -65,8 +65,8 @@ fn export(names: impl Iterator<Item = &'static str> + Send) {
             let next = left.lock().unwrap().next();
             let Some(name) = next else { return };
             let (end, page) = exported(&fs::read(dir.join(format!("{name}.replab"))).unwrap());
-            // A recipe names a page of the manual, as text.
-            let unlinked = page.replace("<p>https://www.postgresql.org/docs/", "");
+            // A recipe links to a page of the manual.
+            let unlinked = page.replace("https://www.postgresql.org/docs/", "");
             for outside in ["http", "src=", "url(", "@import", "<link"] {
                 assert!(!unlinked.contains(outside), "{name} has {outside}");
             }
@@ -86,6 +86,19 @@ fn export(names: impl Iterator<Item = &'static str> + Send) {
     let average = sizes.iter().sum::<usize>() / sizes.len();
     println!("{} pages have {average} bytes on average, the largest {}", sizes.len(), sizes.iter().max().unwrap());
     assert!(average <= BYTES, "a page has {average} bytes on average");
+}
+
+#[test]
+fn page_of_a_shell_lesson_has_a_transcript_and_links() {
+    let recording = fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recordings/02-by-hand.replab")).unwrap();
+    let (_, page) = exported(&recording);
+    let (_, after_command) = page.split_once("<kbd>p$ pg_ctl reload</kbd>").unwrap();
+    assert!(
+        after_command.replace('\n', "").starts_with("</pre><pre><samp>server signaled</samp>"),
+        "{after_command:.200}"
+    );
+    assert!(page.contains("href=\"https://www.postgresql.org/docs/current/app-pgbasebackup.html\""));
+    assert!(page.contains("<summary>Make a standby synchronous</summary>"));
 }
 
 /// A shipped recording in which the user chose other names.

@@ -1,34 +1,16 @@
 //! What a learner reads, at every size that a terminal may have: no choice and no heading of a shipped lesson is cut off.
 
 use crate::screens::{picture, view};
+pub use crate::support::screen::reads;
 use insta::assert_snapshot;
 use replab::model::Lab;
-use replab::model::lessons::script::{Script, Step, StepKind, StepProgress, StepResult};
+use replab::model::lessons::script::{Script, Step, StepKind, StepProgress};
 use replab::model::network::links::{LinkFaultKind, LinkSelector};
 use replab::scenario::{self, SHIPPED};
 use replab::ui::view::View;
 use replab::ui::windows::verdict::VerdictWindow;
 
 pub const SIZES: [(u16, u16); 5] = [(60, 20), (80, 24), (120, 35), (160, 45), (250, 70)];
-
-/// The frozen picture with this lesson, at one of its texts.
-pub fn reads(script: &Script, at: usize) -> Lab {
-    let mut model = crate::support::models::frozen();
-    // A task is read until its goal is reached.
-    let goal = |from: usize| from + script.steps[from..].iter().position(|step| step.kind_name() == "goal").unwrap();
-    let at = if script.steps[at].kind_name() == "task" { goal(at) } else { at };
-    let asks = matches!(script.steps[at].kind, StepKind::Ask(_));
-    let progress = if asks { StepProgress::Asking(model.shared.now) } else { StepProgress::Reading(model.shared.now) };
-    let text = "commits that wait: 4, after 1255 ms".to_owned();
-    let result = StepResult { ok: true, ms: 1_255, detail: text.clone(), wording: text, after: 0 };
-    let results = vec![result; at];
-    // The longer verdict.
-    let wrong = |of: usize| (of, usize::from(script.question_at_step(of).unwrap().answer == 0));
-    let answers = script.steps[..at].iter().enumerate().filter(|(_, step)| matches!(step.kind, StepKind::Ask(_)));
-    let answers = answers.map(|(of, _)| wrong(of)).collect();
-    model.shared.script = Some(Script { at, progress, results, answers, interactive: true, ..script.clone() });
-    model
-}
 
 /// The words of a picture, without its frames.
 pub fn words(drawn: &str) -> String {

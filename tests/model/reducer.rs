@@ -130,7 +130,7 @@ fn single_value_result_is_shown() {
     for (rows, text) in [
         (vec![vec![Some("42".to_owned())]], "s2 answers: 42"),
         (vec![vec![None]], "s2 answers: NULL"),
-        (vec![], "s2 answers: SELECT n"),
+        (vec![], "s2 answers: no rows"),
     ] {
         lab.command("sql s2 SELECT 41 + 1");
         let result = SqlResult { columns: vec!["n".into()], rows, tag: "SELECT n".into(), ..SqlResult::default() };

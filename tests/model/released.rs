@@ -35,6 +35,14 @@ fn lessons_have_their_names() {
 }
 
 #[test]
+fn a_released_copy_for_students_needs_no_consent_until_it_is_edited() {
+    let copy = include_str!("../released/015e2af0/58-student-copy.toml");
+    scenario::parse("copy", copy).unwrap();
+    let edited = copy.replace("GRANT SELECT", "GRANT ALL");
+    assert!(scenario::parse("copy", &edited).unwrap_err().to_string().contains("--allow-shell"));
+}
+
+#[test]
 fn commands_are_read() {
     assert_kept("commands", |text| text.parse::<Command>().is_ok());
 }

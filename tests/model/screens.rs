@@ -2,6 +2,7 @@
 
 mod colours;
 mod keys;
+mod lesson_keys;
 mod menus;
 mod sandbox;
 mod shell;
@@ -10,12 +11,14 @@ mod texts;
 use std::sync::LazyLock;
 
 use crate::support::models::name;
+pub use crate::support::screen::{buffer, picture, text, view};
 use replab::keys::{Intent, Key, KeyInput};
 use replab::model::commands::Command;
 use replab::model::lab::journal::{Actor, Tone};
 use replab::model::lessons::script::StepKind;
 use replab::model::work::readers::{ReadPulse, ReadStats};
 use replab::model::{Lab, Stamp};
+use replab::ui::Glyphs;
 use replab::ui::bindings::TABLE;
 use replab::ui::view::{Panel, View, Window};
 use replab::ui::windows::command::CommandWindow;
@@ -32,35 +35,9 @@ use replab::ui::windows::rule::RuleWindow;
 use replab::ui::windows::sql::SqlWindow;
 use replab::ui::windows::steps::StepsWindow;
 use replab::ui::windows::writer::WriterWindow;
-use replab::ui::{self, ColourMode, Glyphs, Shade};
 
 use insta::assert_snapshot;
 use proptest::prelude::*;
-use ratatui::Terminal;
-use ratatui::backend::TestBackend;
-use ratatui::buffer::Buffer;
-
-pub fn view() -> View {
-    View::new(ColourMode::Full, Shade::Dark)
-}
-
-fn buffer(lab: &Lab, view: &View, (width, height): (u16, u16)) -> Buffer {
-    let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
-    terminal.draw(|frame| ui::render(frame, lab, view)).unwrap();
-    terminal.backend().buffer().clone()
-}
-
-fn text(buffer: &Buffer) -> String {
-    let rows = buffer.content.chunks(usize::from(buffer.area.width.max(1)));
-    let lines: Vec<String> = rows
-        .map(|row| row.iter().map(ratatui::buffer::Cell::symbol).collect::<String>().trim_end().to_owned())
-        .collect();
-    lines.join("\n")
-}
-
-pub fn picture(lab: &Lab, view: &View, size: (u16, u16)) -> String {
-    text(&buffer(lab, view, size))
-}
 
 /// The model at both sizes.
 fn both(label: &str, model: &Lab, view: &View) {
@@ -110,16 +87,14 @@ fn an_unsafe_election_is_named_where_it_excuses_a_loss() {
     let mut model = crate::support::models::promoted();
     model.groups[0].verification.as_mut().unwrap().unread.clear();
     let drawn = words(&model);
-    assert!(drawn.contains("▲ No guarantee was broken No rule guaranteed the missing writes."), "{drawn}");
-    assert!(!drawn.contains("✔ No"), "no green tick beside lost writes: {drawn}");
-    model.groups[0].verification.as_mut().unwrap().uncovered = vec!["s2 is ahead of s1".into()];
-    let drawn = words(&model);
     assert!(
-        drawn.contains(
-            "▲ No guarantee was broken The rule didn't guarantee the missing writes, because s2 is ahead of s1."
-        ),
+        drawn.contains("✖ 7 acknowledged writes") && drawn.contains("No rule guaranteed the missing writes."),
         "{drawn}"
     );
+    assert!(!drawn.contains("No guarantee was broken"), "the loss is the news: {drawn}");
+    model.groups[0].verification.as_mut().unwrap().uncovered = vec!["s2 is ahead of s1".into()];
+    let drawn = words(&model);
+    assert!(drawn.contains("The rule didn't guarantee the missing writes, because s2 is ahead of s1."), "{drawn}");
     assert!(!drawn.contains("allowed"), "{drawn}");
 }
 

@@ -165,6 +165,19 @@ fn lag_is_a_graph_in_bytes_or_time() {
 }
 
 #[test]
+fn labels_of_the_lag_graph_stay_apart() {
+    for gap in 0..8 {
+        let mut story = Story::new(2);
+        story.run(20).command("kill s2").run(gap).command("pause").run(gap).command("cut p s1").run(10);
+        let drawn = zoomed(&story.lab.model, Panel::Lag, (80, 16));
+        let graph = drawn.split_once("Lag").unwrap().1;
+        for joined in ["s2pause", "pausecut", "s2cut", "pausekill", "s1pause", "s1kill"] {
+            assert!(graph.contains("kill s2") && !graph.contains(joined), "{drawn}");
+        }
+    }
+}
+
+#[test]
 fn disconnected_standby_is_a_gap() {
     let mut story = Story::new(1);
     story.run(4).command("kill s1").run(4);

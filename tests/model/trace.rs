@@ -2,12 +2,14 @@
 
 use crate::screens::{picture, view};
 use crate::support::models::{self, name};
+use crate::support::screen::reads;
 use crate::support::simulated;
 use insta::assert_snapshot;
 use proptest::prelude::*;
 use replab::keys::{Intent, Key, KeyInput};
 use replab::model::basics::terms::CommitLevel;
 use replab::model::lab::messages::{Milestone, Msg, OpOutput};
+use replab::model::lessons::script::{Step, StepKind};
 use replab::model::work::trace::{
     CommitTrace, SyncSnapshot, TraceClock, TraceEvent, TraceMessage, TraceOutcome, TracePlan, TracedStandby,
 };
@@ -97,6 +99,21 @@ fn focused() -> View {
     let mut view = view();
     view.focus_on(Panel::Trace);
     view
+}
+
+#[test]
+fn small_screen_keeps_each_stage_of_an_asynchronous_standby() {
+    let mut trace = trace("", CommitLevel::On, &[("s1", "p", "async", 0), ("s2", "p", "async", 0)], Some(450));
+    // s1 has reported two stages in one reply.
+    trace.events.retain(|event| event.message != TraceMessage::Flushed || event.standby() != Some(&name("s1")));
+    let script = replab::scenario::load("01").unwrap().script;
+    let explains_replies = |step: &Step| matches!(&step.kind, StepKind::Observe(text) if text.contains("flushes"));
+    let mut lab = lab_with(&[trace]);
+    lab.shared.script = reads(&script, script.steps.iter().position(explains_replies).unwrap()).shared.script;
+
+    let drawn = picture(&lab, &view(), (80, 24));
+    let diagram = drawn.split_once(" text ").unwrap().0;
+    assert!(["written", "flushed", "replayed"].iter().all(|stage| diagram.contains(stage)), "{drawn}");
 }
 
 #[test]

@@ -11,6 +11,7 @@ pub mod images;
 pub mod lessons;
 pub mod models;
 pub mod pgserver;
+pub mod screen;
 pub mod skip;
 #[macro_use]
 pub mod harness;

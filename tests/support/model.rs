@@ -3,4 +3,5 @@
 pub mod hand_ins;
 pub mod models;
 pub mod mutate;
+pub mod screen;
 pub mod simulated;

@@ -20,6 +20,7 @@ use rustix::fs::OFlags;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::env::TestEnv;
+use super::screen::text_number;
 
 /// How long something may take on a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(90);
@@ -65,6 +66,8 @@ pub struct Terminal {
     over: bool,
     /// What is typed before this belongs to what was typed last.
     next_key_at: Instant,
+    /// The last key, if it was a letter that a lesson got.
+    last_letter: Option<char>,
 }
 
 fn colour(of: vt100::Color) -> Color {
@@ -154,7 +157,7 @@ impl Terminal {
         std::thread::spawn(move || text.send(child.wait().unwrap()));
         let keys = pair.master.take_writer().unwrap();
         let (master, keys, next_key_at) = (Some(pair.master), Some(keys), Instant::now());
-        Self { master, keys, seen, pid, resume_file: None, exit, over: false, next_key_at }
+        Self { master, keys, seen, pid, resume_file: None, exit, over: false, next_key_at, last_letter: None }
     }
 
     /// Resumes a stopped shell job, as `fg` does.
@@ -277,6 +280,21 @@ impl Terminal {
 
     /// Types; all of it at once, so that several keys that type something are text.
     pub fn keys(&mut self, text: &str) {
+        let letter = text.parse::<char>().ok().filter(|key| key.is_alphabetic());
+        if letter.zip(self.last_letter).is_some_and(|(letter, last)| letter != last) {
+            // In a lesson, two letters within a second are a word.
+            self.next_key_at = Instant::now() + Duration::from_millis(1_100);
+        }
+        self.last_letter = letter.filter(|_| text_number(&self.text()).is_some());
+        self.send(text);
+    }
+
+    /// Types a word key by key.
+    pub fn type_word(&mut self, word: &str) {
+        word.chars().for_each(|key| self.send(&key.to_string()));
+    }
+
+    fn send(&mut self, text: &str) {
         // A user doesn't press a key in the twentieth of a second after an escape, nor after having pasted something.
         std::thread::sleep(self.next_key_at.saturating_duration_since(Instant::now()));
         let keys = self.keys.as_mut().unwrap();

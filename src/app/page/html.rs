@@ -3,9 +3,11 @@
 use crate::app::page::capture::PausePoint;
 use crate::app::page::{Host, describe_next_shipped_lesson};
 use crate::model::basics::text::count_with_noun;
+use crate::model::commands::Command;
 use crate::model::lessons::script::{QuizQuestion, Script, Step};
 use crate::report::markup::{Markup, text_direction};
 use crate::scenario::course::Language;
+use crate::scenario::recipes::Recipe;
 use crate::ui::class::Poll;
 use crate::ui::lesson::words::{ExecutedSql, LessonText};
 
@@ -43,8 +45,12 @@ pub(super) fn recording_player_markup(
     let mut texts = Markup::default();
     for stop in stops {
         let mut article = text(stop.step, &stop.words);
-        if let Some(script) = script.filter(|_| stop.words.kind == "task" && !matches!(host, Host::Report)) {
+        if let Some(script) = script
+            && !matches!(host, Host::Report)
+        {
+            write_transcript(&mut article, script, stop.step);
             write_hints_and_solution(&mut article, script, stop.step);
+            write_related_recipes(&mut article, script, stop.step);
         }
         texts.append(article);
     }
@@ -157,6 +163,31 @@ pub(in crate::app) fn write_poll(page: &mut Markup, poll: &Poll) {
     page.close();
 }
 
+/// The shell commands that belong to a text, each with its output.
+fn write_transcript(page: &mut Markup, script: &Script, text_step: usize) {
+    let mut entries = script.transcript_of_text(text_step).peekable();
+    let Some(first) = entries.peek() else { return };
+    let caption = if first.step < text_step { "Before this, in the shell" } else { "In the shell" };
+    page.open("figure", &[("class", &"transcript")]).text_element("figcaption", &[], caption);
+    for entry in entries {
+        page.open("pre", &[]).text_element("kbd", &[], &format!("{}$ {}", entry.node, entry.script)).close();
+        if !entry.output.is_empty() {
+            page.open("pre", &[]).text_element("samp", &[], &entry.output).close();
+        }
+    }
+    page.close();
+}
+
+fn write_related_recipes(page: &mut Markup, script: &Script, text_step: usize) {
+    let names = script.steps.get(text_step).into_iter().flat_map(|step| &step.related_recipes);
+    for recipe in names.filter_map(|name| Recipe::shipped(name)) {
+        page.open("details", &[])
+            .text_element("summary", &[], &recipe.title)
+            .block_markdown(&recipe.markdown())
+            .close();
+    }
+}
+
 /// Each stays folded until the reader asks for it.
 fn write_hints_and_solution(page: &mut Markup, script: &Script, task_step: usize) {
     if script.steps.get(task_step).is_none_or(|step| step.kind_name() != "task") {
@@ -166,7 +197,7 @@ fn write_hints_and_solution(page: &mut Markup, script: &Script, task_step: usize
     for (number, hint) in (1..).zip(hints) {
         page.open("details", &[]).text_element("summary", &[], &format!("Hint {number}")).block_markdown(hint).close();
     }
-    let commands: Vec<String> = solution.iter().flat_map(Step::commands).map(ToString::to_string).collect();
+    let commands: Vec<String> = solution.iter().flat_map(Step::commands).map(Command::as_typed).collect();
     if !commands.is_empty() {
         page.open("details", &[("class", &"solution")]).text_element("summary", &[], "A solution");
         page.text_element("pre", &[], &commands.join("\n")).close();

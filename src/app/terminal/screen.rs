@@ -2,6 +2,7 @@
 
 use std::io::{self, BufWriter};
 use std::path::Path;
+use std::time::Instant;
 
 use color_eyre::eyre::{Result, WrapErr};
 use crossterm::clipboard::CopyToClipboard;
@@ -18,7 +19,7 @@ use crate::app::cmd::eject;
 use crate::app::panics;
 use crate::app::signals::{self, ShutdownSignal};
 use crate::app::terminal::inputs::{InputEvent, InputReader};
-use crate::app::terminal::shells::Shells;
+use crate::app::terminal::shells::{Routed, Shells};
 use crate::app::terminal::suspend::{self, JobControl, JobEvent};
 use crate::app::terminal::tty::Tty;
 use crate::cli::{EarlyExit, GlobalOptions, exit};
@@ -42,6 +43,7 @@ pub struct Screen {
     suspended: bool,
     /// A frame was skipped because the terminal hasn't accepted the previous one.
     is_behind: bool,
+    opened_at: Instant,
 }
 
 impl Screen {
@@ -54,8 +56,17 @@ impl Screen {
         set_up_terminal(&tty).wrap_err("can't set up the terminal")?;
         let terminal = Terminal::new(CrosstermBackend::new(BufWriter::new(tty.clone())))?;
         let (view, inputs, jobs) = (view_from_options(common), InputReader::start(), JobControl::start());
-        let mut screen =
-            Self { view, shells: Shells::default(), terminal, tty, inputs, jobs, suspended: false, is_behind: false };
+        let mut screen = Self {
+            view,
+            shells: Shells::default(),
+            terminal,
+            tty,
+            inputs,
+            jobs,
+            suspended: false,
+            is_behind: false,
+            opened_at: Instant::now(),
+        };
         screen.view.size = screen.size();
         Ok(screen)
     }
@@ -69,16 +80,11 @@ impl Screen {
     async fn next_input(&mut self) -> Option<KeyInput> {
         loop {
             tokio::select! {
-                typed = self.inputs.next_event() => match typed? {
-                    typed if self.shells.handle_input(&typed, &mut self.view) => return Some(self.resize_input()),
-                    InputEvent::AfterEscape(_) => return Some(KeyInput::Key(Key::Other)),
-                    InputEvent::Burst(text) => return Some(KeyInput::Burst(text)),
-                    InputEvent::Event(event) => {
-                        if let Some(input) = keys::from_event(&event) {
-                            return Some(input);
-                        }
+                typed = self.inputs.next_event() => {
+                    if let Some(input) = self.route_input(typed?) {
+                        return Some(input);
                     }
-                },
+                }
                 () = self.shells.update_view(&mut self.view) => return Some(self.resize_input()),
                 job = self.jobs.next_signal() => match job {
                     JobEvent::Stop => self.suspend_process().ok()?,
@@ -91,6 +97,23 @@ impl Screen {
                     self.is_behind = false;
                     return Some(self.resize_input());
                 }
+            }
+        }
+    }
+
+    /// Gives an input to the shell that has the keys, or returns it for the lab. None if it means nothing.
+    fn route_input(&mut self, typed: InputEvent) -> Option<KeyInput> {
+        match (self.shells.handle_input(&typed, &mut self.view), typed) {
+            (Some(Routed::ToShell), _) => Some(self.resize_input()),
+            (Some(Routed::ToLab(key)), _) => Some(KeyInput::Key(key)),
+            (None, InputEvent::AfterEscape(_)) => Some(KeyInput::Key(Key::Other)),
+            (None, InputEvent::Burst(text)) => Some(KeyInput::Burst(text)),
+            (None, InputEvent::Event(event)) => {
+                let input = keys::from_event(&event)?;
+                if matches!(input, KeyInput::Key(_)) {
+                    self.view.key_pressed_at_ms = Some(self.opened_at.elapsed().as_millis() as u64);
+                }
+                Some(input)
             }
         }
     }

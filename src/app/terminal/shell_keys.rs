@@ -3,6 +3,7 @@
 use crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use crate::app::terminal::inputs::InputEvent;
+use crate::ui::shell::{ExpectedKey, ShellScreen};
 
 /// The value of `TERM` in the pane. That of xterm promises sequences that the emulator lacks.
 pub const TERM: &str = "screen-256color";
@@ -20,10 +21,13 @@ pub enum ShellInput {
     ScrollBack(isize),
     /// Scroll the lesson's text down by so many lines; negative is up.
     ScrollLesson(isize),
+    /// Press this key of the lab, and stay in the shell.
+    LabKey(char),
 }
 
 /// None for the mouse and for resizing, which the lab handles.
-pub fn interpret(input: &InputEvent, terminal: &vt100::Screen) -> Option<ShellInput> {
+pub fn interpret(input: &InputEvent, shell: &ShellScreen, expected: ExpectedKey) -> Option<ShellInput> {
+    let terminal = shell.terminal();
     let as_typed = |text: &str| text.replace("\r\n", "\r").replace('\n', "\r");
     let text = match input {
         // An escape in the text could end the paste early, and the rest would run.
@@ -33,10 +37,12 @@ pub fn interpret(input: &InputEvent, terminal: &vt100::Screen) -> Option<ShellIn
         InputEvent::Burst(text) | InputEvent::AfterEscape(text) | InputEvent::Event(Event::Paste(text)) => {
             as_typed(text)
         }
-        InputEvent::Event(Event::Key(key)) if key.kind != KeyEventKind::Release => match pane_key(key, terminal) {
-            Some(own) => return Some(own),
-            None => encode_key(key, terminal.application_cursor()),
-        },
+        InputEvent::Event(Event::Key(key)) if key.kind != KeyEventKind::Release => {
+            match pane_key(key, terminal).or_else(|| lesson_key(key, shell, expected).map(ShellInput::LabKey)) {
+                Some(own) => return Some(own),
+                None => encode_key(key, terminal.application_cursor()),
+            }
+        }
         InputEvent::Event(_) => return None,
     };
     Some(ShellInput::Send(text.into_bytes()))
@@ -55,6 +61,23 @@ fn pane_key(key: &KeyEvent, terminal: &vt100::Screen) -> Option<ShellInput> {
         KeyCode::PageDown if !terminal.alternate_screen() => ShellInput::ScrollBack(-1),
         _ => return None,
     })
+}
+
+/// The lab's key that a key stands for in a lesson. A full-screen program gets all keys.
+fn lesson_key(key: &KeyEvent, shell: &ShellScreen, expected: ExpectedKey) -> Option<char> {
+    let has_modifier = key.modifiers.intersects(KeyModifiers::CONTROL | KeyModifiers::ALT);
+    if expected == ExpectedKey::NoLesson || has_modifier || shell.terminal().alternate_screen() {
+        return None;
+    }
+    match (key.code, expected) {
+        // In a shell, `$` means the next shell.
+        (KeyCode::F(2), _) => Some('$'),
+        (KeyCode::F(3), _) => Some('H'),
+        (KeyCode::Char(c @ ' '), ExpectedKey::Space) | (KeyCode::Char(c @ '1'..='9'), ExpectedKey::Digit) => {
+            shell.is_at_empty_prompt().then_some(c)
+        }
+        _ => None,
+    }
 }
 
 /// Empty for a key that a terminal has no code for.

@@ -13,6 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::app::panics;
 use crate::app::terminal::inputs::InputEvent;
 use crate::app::terminal::shell_keys::{self, ShellInput};
+use crate::keys::Key;
 use crate::model::{Lab, NodeName};
 use crate::ui::View;
 use crate::ui::shell::ShellScreen;
@@ -21,6 +22,13 @@ use crate::ui::shell::ShellScreen;
 const OUTPUT_QUEUE: usize = 8;
 /// Writes that may wait for a program that doesn't read. Further input is dropped, as by any terminal.
 const INPUT_QUEUE: usize = 4_096;
+
+/// Where an input went while a shell had the keys.
+pub enum Routed {
+    ToShell,
+    /// The lab is to handle this key.
+    ToLab(Key),
+}
 
 enum ShellEvent {
     Output(Vec<u8>),
@@ -53,6 +61,10 @@ impl Default for Shells {
 impl Shells {
     /// Gives the keys to this node's shell, and starts it unless it is running. If it can't start, the pane says why.
     pub fn enter(&mut self, lab_id: &str, node: NodeName, lab: &Lab, view: &mut View) {
+        if let Some(group) = lab.group_index_of_node(&node) {
+            view.group = group;
+            view.node = Some(node.clone());
+        }
         if self.running.contains_key(&node) {
             return view.enter_shell(node);
         }
@@ -114,27 +126,30 @@ impl Shells {
         result
     }
 
-    /// Passes an input to the shell that has the keys. Returns false if none has, or if the input is for the lab.
-    pub fn handle_input(&mut self, input: &InputEvent, view: &mut View) -> bool {
-        let Some(focused) = view.focused_shell() else { return false };
-        let Some(input) = shell_keys::interpret(input, focused.terminal()) else { return false };
+    /// Passes an input to the shell that has the keys. None if no shell has them, or if the input is the mouse or a resize.
+    pub fn handle_input(&mut self, input: &InputEvent, view: &mut View) -> Option<Routed> {
+        let focused = view.focused_shell()?;
+        let input = shell_keys::interpret(input, focused, view.shell.expected_key)?;
         let (node, has_ended) = (focused.node.clone(), focused.ended.is_some());
         view.toast = None;
-        let Some(screen) = view.shell.screen_mut(&node) else { return false };
+        let screen = view.shell.screen_mut(&node)?;
         match input {
             // Other keys are dropped: what was being typed when the shell ended must not become the lab's commands.
             ShellInput::Send(bytes) if has_ended && matches!(bytes[..], [b'\r' | b'\x1b']) => view.close_shell(&node),
             ShellInput::Leave if has_ended => view.close_shell(&node),
             ShellInput::Send(bytes) => {
                 screen.scroll_back(isize::MIN);
+                screen.has_unanswered_input |= !bytes.is_empty();
+                view.shell.is_used_since_text = true;
                 self.send(&node, bytes);
             }
+            ShellInput::LabKey(key) => return Some(Routed::ToLab(Key::Char(key))),
             ShellInput::Leave => view.leave_shell(),
             ShellInput::Zoom => view.zoom = !view.zoom,
             ShellInput::ScrollBack(pages) => screen.scroll_back(pages * (screen.terminal().size().0 as isize - 1)),
             ShellInput::ScrollLesson(lines) => self.lesson_scroll += lines,
         }
-        true
+        Some(Routed::ToShell)
     }
 
     fn send(&self, node: &NodeName, bytes: Vec<u8>) {

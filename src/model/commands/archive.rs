@@ -94,8 +94,8 @@ impl C {
         CommandFacts { scope: CommandScope::Lab, ..facts }
     }
 
-    /// What a DBA would type; see `Command::by_hand`.
-    pub(super) fn by_hand(&self, primary: &str) -> Option<String> {
+    /// What a DBA would type; see `Command::example`.
+    pub(super) fn example(&self, primary: &str) -> Option<String> {
         const COPY: &str = "test ! -f /archive/%f && cp %p /archive/%f";
         const OR_EQUAL: &str = " || cmp %p /archive/%f";
         let set_command = |name: &str, value: &str| format!("ALTER SYSTEM SET {name} = '{value}';");
@@ -111,10 +111,8 @@ impl C {
                     &format!("{COPY}{}", if *mode == ArchiveMode::Always { OR_EQUAL } else { "" })
                 )
             ),
-            Self::Switch => format!("on {primary}: `SELECT pg_switch_wal();`"),
-            Self::Fetch(node, on) => {
-                let command = set_command("restore_command", if *on { "cp /archive/%f %p" } else { "" });
-                format!("on {node}: `{command} SELECT pg_reload_conf();`")
+            Self::Fetch(node, false) => {
+                format!("on {node}: `{} SELECT pg_reload_conf();`", set_command("restore_command", ""))
             }
             Self::Fail(node) => format!(
                 "on {}: `{} SELECT pg_reload_conf();`",
@@ -125,7 +123,7 @@ impl C {
                 format!("in the archive: `rm {}`", segment.map_or_else(|| "SEGMENT".to_owned(), |s| s.to_string()))
             }
             Self::HealNode(node) => format!("on {node}: fix `archive_command`, then `SELECT pg_reload_conf();`"),
-            Self::HealSegment(_) | Self::Limit(_) => return None,
+            Self::Switch | Self::Fetch(_, true) | Self::HealSegment(_) | Self::Limit(_) => return None,
         })
     }
 }

@@ -1,285 +1,160 @@
-//! What a DBA would type for a command on servers of their own, without the lab's bookkeeping. It is only shown, never run.
-//!
-//! Each text says where, and has what to type between backticks. Where PostgreSQL has no command, it says what people do instead.
+//! What a DBA would type instead of a lab command. These lines work in the lab's shells; `examples` has those that don't.
 
 use crate::model::commands::{
-    Command, CompareCommand, ExamCommand, HandoverCommand, LabCommand, LinkCommand, MemberCommand, NodeCommand,
-    PowerAction, RejoinMethod, RestoreCommand, RuleCommand, SharedRowsCommand, SubscriptionCommand, WatchCommand,
-    WorkloadCommand,
+    ArchiveCommand, Command, HandoverCommand, MemberCommand, NodeCommand, PowerAction, RejoinMethod, RestoreCommand,
+    RuleCommand, ShellLine,
 };
-use crate::model::network::links::{LinkFaultKind, LinkSelector};
-use crate::model::restore::target::{RestoreRequest, Target, TargetTimeline};
-use crate::model::work::comparison::ComparisonSubject;
-use crate::model::work::exam::Trial;
-use crate::model::work::readers::ReadRoute;
 use crate::model::{Model, NodeName};
 
+/// The role that the lab's standbys log in with.
+const REPLICATION_ROLE: &str = "replab_repl";
+const RELOAD: &str = "SELECT pg_reload_conf()";
+
+/// A lab command as real commands.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ByHand {
+    /// What to type, in order.
+    pub lines: Vec<ShellLine>,
+    /// What is true afterwards, such as "s1 is a primary".
+    pub effect: String,
+}
+
+impl ByHand {
+    fn one_line(node: &NodeName, script: impl Into<String>, effect: String) -> Self {
+        Self { lines: vec![ShellLine::new(node, script)], effect }
+    }
+}
+
 impl Command {
-    /// How to do it without replab, such as "on s1: `SELECT pg_promote();`". None if only a lab can do it.
-    pub fn by_hand(&self, model: Model) -> Option<String> {
+    /// The real commands with the same effect; None if the lab's shells can't have it.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the others have examples")]
+    pub fn by_hand(&self, model: Model) -> Option<ByHand> {
         let (group, command) = self.split_group();
-        let primary = group.map_or(model.primary.as_ref(), |group| model.shared.primaries.get(group));
-        let primary = primary.map_or("the primary", NodeName::as_str);
+        let primary = match group {
+            Some(group) => model.shared.primaries.get(group),
+            None => model.primary.as_ref(),
+        };
         match command {
-            Self::Rule(command) => Some(rule(command, primary)),
-            Self::Workload(command) => Some(workload(command)),
+            Self::Rule(command) => Some(rule(command, primary?)),
             Self::Node(command) => node(command),
-            Self::Handover(command) => Some(handover(command, primary)),
-            Self::Member(command) => member(command, model, primary),
-            Self::Restore(command) => Some(restore(command, primary)),
-            Self::Link(command) => link(command, model),
-            Self::Watch(WatchCommand::Query(_)) => {
-                Some("in psql on each server: the query, then `\\watch 1`".to_owned())
+            Self::Handover(HandoverCommand::Promote(node)) => {
+                Some(ByHand::one_line(node, psql(&["SELECT pg_promote()"]), format!("{node} is a primary")))
             }
-            Self::Watch(WatchCommand::Off) => Some("in psql: Ctrl-C ends `\\watch`".to_owned()),
-            Self::Archive(command) => command.by_hand(primary),
-            Self::SharedRows(command) => shared_rows(command),
-            Self::Subscriptions(command) => subscriptions(command),
-            Self::Compare(CompareCommand(subject)) => Some(comparison(*subject).to_owned()),
-            Self::Exam(ExamCommand(Trial::Switchover, _)) => Some(format!(
-                "on {primary}: `pg_ctl stop`, on a standby: `SELECT pg_promote();` Watch your application"
-            )),
-            Self::Exam(ExamCommand(trial, _)) => {
-                Some(format!("on a test cluster, watch your application while {}", trial.description()))
+            Self::Handover(HandoverCommand::Fence(node)) => power(PowerAction::Kill, node),
+            Self::Member(MemberCommand::Follow { standby, upstream }) => Some(follow(standby, upstream)),
+            Self::Member(MemberCommand::Rejoin { node, method }) if *method != Some(RejoinMethod::Rebuild) => {
+                Some(rewind(node, primary?, model))
             }
-            Self::Trace(_) => {
-                Some(format!("on {primary}: `SELECT write_lag, flush_lag, replay_lag FROM pg_stat_replication;`"))
+            Self::Restore(RestoreCommand::Backup { name, from }) => {
+                let name = name.clone().or_else(|| model.recovery.next_backup_name())?;
+                let script = format!("pg_basebackup -D $BACKUPS/{name} --checkpoint=fast");
+                Some(ByHand::one_line(from.as_ref().or(primary)?, script, format!("the backup {name} is complete")))
             }
-            Self::Lab(command) => lab(command),
-            Self::Region(_) | Self::Shell(_) | Self::Aimed(_) => None,
+            Self::Archive(ArchiveCommand::Switch) => {
+                let effect = "the current segment is in the archive".to_owned();
+                Some(ByHand::one_line(primary?, psql(&["SELECT pg_switch_wal()"]), effect))
+            }
+            Self::Archive(ArchiveCommand::Fetch(node, true)) => {
+                let script = psql(&["ALTER SYSTEM SET restore_command = 'cp $ARCHIVE/%f %p'", RELOAD]);
+                Some(ByHand::one_line(node, script, format!("{node} has loaded a restore_command")))
+            }
+            _ => None,
         }
     }
+}
+
+/// The shell expands the variables in these statements.
+fn psql(statements: &[&str]) -> String {
+    let options: String = statements.iter().map(|sql| format!(" -c \"{sql}\"")).collect();
+    format!("psql{options}")
 }
 
 fn set_and_reload(name: &str, value: &str) -> String {
-    format!("`ALTER SYSTEM SET {name} = '{}'; SELECT pg_reload_conf();`", value.replace('\'', "''"))
+    let mut literal = String::new();
+    for c in value.chars() {
+        match c {
+            '\'' => literal.push_str("''"),
+            '"' | '$' | '`' | '\\' => literal.extend(['\\', c]),
+            // An interactive bash expands it in double quotes, even after a backslash.
+            '!' => literal.push_str(r#""'!'""#),
+            _ => literal.push(c),
+        }
+    }
+    psql(&[&format!("ALTER SYSTEM SET {name} = '{literal}'"), RELOAD])
 }
 
-fn rule(command: &RuleCommand, primary: &str) -> String {
-    let signal = |function| format!("`SELECT {function}(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep';`");
-    let typed = match command {
-        RuleCommand::Sync(rule) => set_and_reload("synchronous_standby_names", &rule.to_setting_value()),
-        RuleCommand::Cancel => signal("pg_cancel_backend"),
-        RuleCommand::Terminate => signal("pg_terminate_backend"),
+fn rule(command: &RuleCommand, primary: &NodeName) -> ByHand {
+    let signal_waiting = |function: &str| {
+        let sql = format!("SELECT {function}(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'");
+        ByHand::one_line(primary, psql(&[&sql]), "the waiting commits have returned".to_owned())
     };
-    format!("on {primary}: {typed}")
+    match command {
+        RuleCommand::Sync(rule) => {
+            let value = rule.to_setting_value();
+            let effect = format!("{primary} has loaded synchronous_standby_names = '{value}'");
+            ByHand::one_line(primary, set_and_reload("synchronous_standby_names", &value), effect)
+        }
+        RuleCommand::Cancel => signal_waiting("pg_cancel_backend"),
+        RuleCommand::Terminate => signal_waiting("pg_terminate_backend"),
+    }
 }
 
-fn workload(command: &WorkloadCommand) -> String {
-    let text = match command {
-        WorkloadCommand::Commit(level) => return format!("in each session: `SET synchronous_commit = {level};`"),
-        WorkloadCommand::Clients(_)
-        | WorkloadCommand::Rate(_)
-        | WorkloadCommand::Write(_)
-        | WorkloadCommand::Mix(_) => "with pgbench: `pgbench -i; pgbench -c 4 -T 60`",
-        WorkloadCommand::Pause | WorkloadCommand::Readers(None) => "in your application: stop its clients",
-        WorkloadCommand::Resume => "in your application: start its clients",
-        WorkloadCommand::Target(_) => "in the connection string: change `host`",
-        WorkloadCommand::Readers(Some(plan)) => match plan.route {
-            ReadRoute::Token => {
-                "in your application: note `pg_current_wal_lsn()` after a write, and read where `pg_last_wal_replay_lsn()` has reached it"
-            }
-            ReadRoute::Sticky => "in your application: give each user one fixed `host`",
-            ReadRoute::Standbys => "in the connection string: `target_session_attrs=standby`",
-            ReadRoute::Primary => "in the connection string: `target_session_attrs=primary`",
-            ReadRoute::Nearest | ReadRoute::Freshest | ReadRoute::Node(_) => {
-                "in your application: choose the `host` for reads"
-            }
-        },
+fn power(action: PowerAction, node: &NodeName) -> Option<ByHand> {
+    let (script, effect) = match action {
+        PowerAction::Kill => ("pg_ctl stop -m immediate", "is down, as after a crash"),
+        PowerAction::Stop => ("pg_ctl stop", "has shut down cleanly"),
+        PowerAction::Start => ("pg_ctl start", "accepts connections"),
+        PowerAction::Restart => ("pg_ctl restart", "has stopped and started again"),
+        // The lab can't tell a server that was frozen by hand from one that is slow.
+        PowerAction::Freeze | PowerAction::Thaw => return None,
     };
-    text.to_owned()
+    Some(ByHand::one_line(node, script, format!("{node} {effect}")))
 }
 
-fn power(action: PowerAction, node: &NodeName) -> String {
-    let signal = |name| format!("`PID=$(head -1 $PGDATA/postmaster.pid); kill -{name} $PID $(pgrep -P $PID)`");
-    let typed = match action {
-        PowerAction::Kill => "`pg_ctl stop -m immediate` acts like a crash".to_owned(),
-        PowerAction::Stop => "`pg_ctl stop -m fast`".to_owned(),
-        PowerAction::Start => "`pg_ctl start`".to_owned(),
-        PowerAction::Restart => "`pg_ctl restart`".to_owned(),
-        PowerAction::Freeze => signal("STOP"),
-        PowerAction::Thaw => signal("CONT"),
-    };
-    format!("on {node}: {typed}")
-}
-
-fn node(command: &NodeCommand) -> Option<String> {
-    Some(match command {
+fn node(command: &NodeCommand) -> Option<ByHand> {
+    match command {
         NodeCommand::PowerAction(action, node) => power(*action, node),
-        NodeCommand::PauseReplay(node) => format!("on {node}: `SELECT pg_wal_replay_pause();`"),
-        NodeCommand::ResumeReplay(node) => format!("on {node}: `SELECT pg_wal_replay_resume();`"),
-        NodeCommand::Set { name, value, node } => {
-            format!("on {}: {}", node.as_ref().map_or("each server", NodeName::as_str), set_and_reload(name, value))
+        NodeCommand::PauseReplay(node) => {
+            Some(ByHand::one_line(node, psql(&["SELECT pg_wal_replay_pause()"]), format!("replay on {node} is paused")))
         }
-        NodeCommand::File { node, file, .. } => format!("on {node}: edit `$PGDATA/{}`", file.file_name()),
-        NodeCommand::Raise(_) | NodeCommand::Files(_) => return None,
-    })
-}
-
-fn handover(command: &HandoverCommand, primary: &str) -> String {
-    match command {
-        HandoverCommand::Promote(node) => format!("on {node}: `SELECT pg_promote();`"),
-        HandoverCommand::Switchover(node) => format!(
-            "on {primary}: `pg_ctl stop -m fast`, on {node}: `SELECT pg_promote();` Then point each `primary_conninfo` at {node}"
-        ),
-        HandoverCommand::Failover { .. } => {
-            "on each standby: `SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn());` On the highest: `SELECT pg_promote();`"
-                .to_owned()
+        NodeCommand::ResumeReplay(node) => {
+            Some(ByHand::one_line(node, psql(&["SELECT pg_wal_replay_resume()"]), format!("{node} replays again")))
         }
-        HandoverCommand::AutoFailover(_) => "with a manager such as Patroni: PostgreSQL has no such setting".to_owned(),
-        HandoverCommand::Fence(node) => format!("on {node}: `pg_ctl stop -m immediate`, or switch its machine off"),
+        NodeCommand::Set { name, value, node: Some(node) } => {
+            Some(ByHand::one_line(node, set_and_reload(name, value), format!("{node} has loaded {name} = {value}")))
+        }
+        NodeCommand::Set { node: None, .. }
+        | NodeCommand::File { .. }
+        | NodeCommand::Raise(_)
+        | NodeCommand::Files(_) => None,
     }
 }
 
-fn member(command: &MemberCommand, model: Model, primary: &str) -> Option<String> {
-    let conninfo = |upstream: &str, node: &NodeName| format!("host={upstream} application_name={node}");
-    let copy = |upstream: &str, node: &NodeName| {
-        format!("`pg_basebackup -d '{}' -D $PGDATA -R; pg_ctl start`", conninfo(upstream, node))
-    };
-    Some(match command {
-        MemberCommand::Follow { standby, upstream } => {
-            format!("on {standby}: {}", set_and_reload("primary_conninfo", &conninfo(upstream.as_str(), standby)))
-        }
-        MemberCommand::FollowAll(upstream) => {
-            format!("on each standby: put `host={upstream}` into `primary_conninfo`, and `SELECT pg_reload_conf();`")
-        }
-        MemberCommand::Rejoin { node, method: Some(RejoinMethod::Rebuild) } => {
-            format!("on {node}, stopped and emptied: {}", copy(primary, node))
-        }
-        MemberCommand::Rejoin { node, .. } => {
-            format!(
-                "on {node}, stopped: `pg_rewind -D $PGDATA -R --source-server '{}'; pg_ctl start`",
-                conninfo(primary, node)
-            )
-        }
-        MemberCommand::Add { name, from } => {
-            format!("on {name}: {}", copy(from.as_ref().map_or(primary, NodeName::as_str), name))
-        }
-        MemberCommand::Remove(node) => {
-            let upstream = model.node(node).and_then(|node| node.upstream.as_ref()).map_or(primary, NodeName::as_str);
-            format!("on {node}: `pg_ctl stop`, on {upstream}: `SELECT pg_drop_replication_slot('{node}');`")
-        }
-        MemberCommand::AddFresh(_) | MemberCommand::AddEmpty(_) => return None,
-    })
+/// How a standby reaches its upstream, by the variables of its shell.
+fn conninfo(standby: &NodeName, upstream: &NodeName) -> String {
+    let prefix = upstream.as_str().to_ascii_uppercase();
+    format!("host=${prefix}_HOST port=${prefix}_PORT user={REPLICATION_ROLE} application_name={standby}")
 }
 
-fn restore(command: &RestoreCommand, primary: &str) -> String {
-    match command {
-        RestoreCommand::Backup { name, from } => format!(
-            "on {}: `pg_basebackup -D $BACKUPS/{} --checkpoint=fast`",
-            from.as_ref().map_or(primary, NodeName::as_str),
-            name.as_ref().map_or("NAME", NodeName::as_str)
-        ),
-        RestoreCommand::Point(name) => format!("on {primary}: `SELECT pg_create_restore_point('{name}');`"),
-        RestoreCommand::Restore(request) => {
-            let settings = recovery_settings(request).concat();
-            format!(
-                "on {}: copy the backup, set `restore_command`{settings}, then `touch recovery.signal`",
-                request.node
-            )
-        }
-        RestoreCommand::Count(node) => format!("on {node}: `SELECT` the keys that your clients saw committed"),
+/// The standby's slot was on its old upstream, so it continues without one.
+fn follow(standby: &NodeName, upstream: &NodeName) -> ByHand {
+    let repoint = format!("ALTER SYSTEM SET primary_conninfo = '{}'", conninfo(standby, upstream));
+    let script = psql(&[&repoint, "ALTER SYSTEM RESET primary_slot_name", RELOAD]);
+    ByHand::one_line(standby, script, format!("{standby} has loaded a primary_conninfo that leads to {upstream}"))
+}
+
+/// `pg_rewind` copies the settings of its source, with the name of the slot that the source had as a standby.
+fn rewind(node: &NodeName, primary: &NodeName, model: Model) -> ByHand {
+    let mut lines = vec![ShellLine::new(primary, "psql -c CHECKPOINT")];
+    if model.node(node).is_some_and(|node| !node.is_down()) {
+        lines.push(ShellLine::new(node, "pg_ctl stop"));
     }
-}
 
-fn recovery_settings(request: &RestoreRequest) -> Vec<String> {
-    let target = match &request.target {
-        Target::Latest => None,
-        Target::Ago(_) | Target::LabTime(_) => Some("`recovery_target_time`".to_owned()),
-        Target::BeforeDrop => Some("`recovery_target_xid` (from `pg_waldump`)".to_owned()),
-        target @ (Target::Timestamp(_) | Target::Lsn(_) | Target::Point(_) | Target::BeforeXid(_)) => {
-            target.setting().map(|(name, value)| format!("`{name} = '{value}'`"))
-        }
-    };
-    let is_before = matches!(request.target, Target::BeforeDrop | Target::BeforeXid(_));
-    let others = [
-        is_before.then(|| "`recovery_target_inclusive = off`".to_owned()),
-        (request.timeline != TargetTimeline::Latest)
-            .then(|| format!("`recovery_target_timeline = {}`", request.timeline)),
-        (!request.archives).then(|| "`archive_mode = off`".to_owned()),
-    ];
-    target.into_iter().chain(others.into_iter().flatten()).map(|setting| format!(", {setting}")).collect()
-}
-
-/// Packets are dropped where they arrive, and slowed where they leave.
-fn link(command: &LinkCommand, model: Model) -> Option<String> {
-    let first_pair = |links: &LinkSelector| links.directed_pairs(model.node_names()).into_iter().next();
-    let (links, kind, is_healing) = match command {
-        LinkCommand::Inject(kind, links) => (links, *kind, false),
-        LinkCommand::Heal(links) => {
-            let (from, to) = first_pair(links)?;
-            (links, model.shared.links.direction_faults(&from, &to).active_faults_worst_first().next()?, true)
-        }
-        LinkCommand::HealAll => return Some("on each server: undo each fault".to_owned()),
-    };
-    let (from, to) = first_pair(links)?;
-    let filter =
-        |target| format!("on {to}: `iptables {} INPUT -s {from} -j {target}`", if is_healing { "-D" } else { "-I" });
-    let netem = |what: String| format!("on {from}: `tc qdisc add dev eth0 root netem {what}`");
-    let text = match kind {
-        LinkFaultKind::Cut => filter("DROP"),
-        LinkFaultKind::Refuse => filter("REJECT"),
-        LinkFaultKind::Expire(_) => return None,
-        _ if is_healing => format!("on {from}: `tc qdisc del dev eth0 root`"),
-        LinkFaultKind::Slow(delay) => netem(format!("delay {}ms", delay.delay_us as f64 / 1e3)),
-        LinkFaultKind::Throttle(bytes) => netem(format!("rate {bytes}bps")),
-    };
-    Some(text + if matches!(links, LinkSelector::Toward(..)) { "" } else { ", and the reverse" })
-}
-
-fn shared_rows(command: &SharedRowsCommand) -> Option<String> {
-    let table = command.table_name();
-    Some(match command {
-        SharedRowsCommand::Diff { sides: [a, b], .. } => {
-            let table = if table.contains([' ', ',']) { "..." } else { table };
-            format!("on {a} and {b}, and compare: `SELECT * FROM {table} ORDER BY 1;`")
-        }
-        SharedRowsCommand::Resolve { sides, keep, .. } => {
-            let other = sides.iter().find(|side| *side != keep)?;
-            format!("on {other}: `UPDATE` each row that differs, to the values of {keep}")
-        }
-        SharedRowsCommand::Conflict(..) | SharedRowsCommand::Rehearse(_) | SharedRowsCommand::Contend(_) => {
-            return None;
-        }
-    })
-}
-
-fn subscriptions(command: &SubscriptionCommand) -> Option<String> {
-    Some(match command {
-        SubscriptionCommand::Join { sides: [from, to], one_way, forwards } => format!(
-            "on {to}: `CREATE SUBSCRIPTION {from}_to_{to} CONNECTION 'host={from}' PUBLICATION replab WITH (copy_data = false{});`{}",
-            if *forwards { "" } else { ", origin = none" },
-            if *one_way { "" } else { " And the reverse" }
-        ),
-        SubscriptionCommand::Skip { from, to } => {
-            format!("on {to}, with the LSN from its log: `ALTER SUBSCRIPTION {from}_to_{to} SKIP (lsn = '...');`")
-        }
-        SubscriptionCommand::ConflictPolicy(_) => {
-            "with a trigger of your own: PostgreSQL has no such setting".to_owned()
-        }
-        SubscriptionCommand::Ddl(text) => format!("on each primary: `{text}`"),
-        SubscriptionCommand::Reconnect | SubscriptionCommand::Leave(_) | SubscriptionCommand::DisableOnError(_) => {
-            return None;
-        }
-    })
-}
-
-fn comparison(subject: ComparisonSubject) -> &'static str {
-    match subject {
-        ComparisonSubject::Reads => "on each server at once: `pgbench --select-only -n -c 2 -T 10`",
-        ComparisonSubject::Statements => "in psql: `\\timing on`, and send the rows in each way",
-        ComparisonSubject::Wal => "before and after the writes: `SELECT pg_current_wal_lsn();`",
-        ComparisonSubject::Rules | ComparisonSubject::Regions => "for each case: `pgbench -c 4 -T 10`",
-    }
-}
-
-fn lab(command: &LabCommand) -> Option<String> {
-    Some(match command {
-        LabCommand::Sql(sql) => format!("on {}: `{}`", sql.node, sql.text),
-        LabCommand::Verify => "on each server: `SELECT` the keys that your clients saw committed".to_owned(),
-        LabCommand::Heartbeat(on) => {
-            format!("in your scheduler: {} a job that updates one row", if *on { "start" } else { "stop" })
-        }
-        LabCommand::Reset => return None,
-    })
+    let source = format!("{} dbname=postgres", conninfo(node, primary));
+    lines.extend([
+        ShellLine::new(node, format!("pg_rewind -D $PGDATA -R --source-server \"{source}\"")),
+        ShellLine::new(node, "echo \"primary_slot_name = ''\" >> $PGDATA/postgresql.auto.conf"),
+        ShellLine::new(node, "pg_ctl start"),
+    ]);
+    ByHand { lines, effect: format!("{node} streams from {primary}") }
 }

@@ -67,6 +67,25 @@ impl Command {
         !(command.facts().read_only || command.is_by_hand() || is_for_clients)
     }
 
+    /// Whether [`Self::is_in_effect`] can recognise it.
+    pub fn has_observable_effect(&self) -> bool {
+        let command = self.split_group().1;
+        let is_restart = matches!(command, Self::Node(NodeCommand::PowerAction(PowerAction::Restart, _)));
+        !is_restart
+            && matches!(
+                command,
+                Self::Rule(RuleCommand::Sync(_))
+                    | Self::Node(
+                        NodeCommand::PowerAction(..) | NodeCommand::PauseReplay(_) | NodeCommand::ResumeReplay(_)
+                    )
+                    | Self::Archive(ArchiveCommand::Fetch(..))
+                    | Self::Handover(HandoverCommand::Promote(_) | HandoverCommand::Fence(_))
+                    | Self::Member(
+                        MemberCommand::Follow { .. } | MemberCommand::Rejoin { .. } | MemberCommand::Add { .. }
+                    )
+            )
+    }
+
     /// Whether the cluster is in the state that this command leads to; None if samples can't show that. A crash and a clean stop leave the
     /// same state: the node's log after `since`, and the learner's `last_command`, tell them apart.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the others are recognised as commands")]

@@ -245,7 +245,13 @@ fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) 
 /// The first rows in one line; the command tag if there are none.
 fn summarize_answer(result: &SqlResult) -> String {
     let rows = summarize_result(result);
-    if result.rows.is_empty() || rows.is_empty() { result.tag.clone() } else { rows }
+    // The tag of a query, "SELECT 1", would look like another query.
+    match (result.columns.is_empty(), result.rows.is_empty()) {
+        (true, _) => result.tag.clone(),
+        (false, true) => "no rows".to_owned(),
+        (false, false) if rows.is_empty() => "an empty value".to_owned(),
+        (false, false) => rows,
+    }
 }
 
 fn describe_verdict(model: Model) -> (Tone, String) {

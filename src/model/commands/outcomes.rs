@@ -1,6 +1,7 @@
 //! Completion of operations: updates the model and reports the result.
 
 use crate::model::basics::text::{count_with_noun, singular_or_plural};
+use crate::model::commands::CommandOrigin;
 use crate::model::commands::handler::{self, Completed};
 use crate::model::commands::operations::MAX_FINISHED_OPS;
 use crate::model::failover::{poll_standbys, promotion};
@@ -34,6 +35,7 @@ pub fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) ->
     };
     model.shared.record_result(id, outcome.result.as_ref().err().cloned());
     record_sql_result(model, id, &outcome);
+    record_for_lesson(model, &op, &outcome);
     if let Some(command) = &op.command {
         let facts = command.facts();
         let (now, touched) = (model.shared.now, model.nodes_in_scope(&facts, facts.observed_on));
@@ -76,6 +78,17 @@ fn record_sql_result(model: &mut ModelMut, id: OpId, outcome: &OpOutcome) {
     }
 }
 
+/// The lesson shows the error of the learner's command, and keeps the output of its own shell commands.
+fn record_for_lesson(model: &mut ModelMut, op: &Op, outcome: &OpOutcome) {
+    let Some(command) = &op.command else { return };
+    let Some(script) = &mut model.shared.script else { return };
+    match (op.origin, &outcome.result, command.shell_line()) {
+        (CommandOrigin::User, Err(why), _) => script.last_error = Some(format!("{command}: {why}")),
+        (CommandOrigin::Script, Ok(OpOutput::Printed(output)), Some(line)) => script.record_output(line, output),
+        _ => {}
+    }
+}
+
 /// Reports that an idle session ended. If its server is down, that is reported already.
 pub fn report_lost_session(model: &mut ModelMut, name: &NodeName, message: &str) -> Vec<Effect> {
     if let Some(node) = model.shared.session_lost(name) {
@@ -106,13 +119,7 @@ fn on_failed(model: &mut ModelMut, op: &Op, why: &str, steps: Vec<ExactStep>) {
 fn fatal_server_error_of(model: Model, op: &Op) -> Option<String> {
     let dead = model.nodes.iter().filter(|n| n.is_down() && n.state_since >= op.since);
     let mut lines = dead.flat_map(|n| n.logs.iter().rev().map(move |l| (&n.name, l)));
-    let (name, last) = lines.find(|(_, l)| {
-        let line = &l.line;
-        l.at >= op.since
-            && ["FATAL", "PANIC"].contains(&line.severity.as_str())
-            // A client that connects while the server starts or stops gets a FATAL of its own.
-            && !line.text.starts_with("the database system is ")
-    })?;
+    let (name, last) = lines.find(|(_, l)| l.at >= op.since && l.line.is_fatal())?;
     // A server that rejects its configuration ends with a line that names the file. The line before says what is wrong in it.
     let before = lines.next().filter(|_| last.line.text.ends_with("contains errors"));
     let wrong = before.and_then(|(_, l)| l.line.text.split_once(" in file ")).map(|(what, _)| format!("{what}; "));

@@ -10,6 +10,9 @@ use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::OpOutput;
 use crate::model::{Model, ModelMut, NodeName};
 
+/// So many lines of a script's output reach the journal.
+const JOURNAL_LINES: usize = 4;
+
 /// A command for a node's shell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShellCommand {
@@ -26,6 +29,12 @@ impl ShellCommand {
     pub(super) fn facts(&self) -> CommandFacts {
         let Self::Run { node, .. } = self;
         CommandFacts { needs_engine: true, observed_on: NodeScope::AllNodes, ..CommandFacts::naming_nodes(&[node]) }
+    }
+
+    /// The last lines of an output, as one line for the journal.
+    pub fn summarize_output(output: &str) -> String {
+        let lines: Vec<&str> = output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+        lines[lines.len().saturating_sub(JOURNAL_LINES)..].join(" / ")
     }
 
     /// Whether a text of the journal is such a command or its output.
@@ -56,6 +65,7 @@ impl CommandHandler for ShellCommand {
     fn describe_completion(&self, _: Model, ended: &Completed<'_>) -> (Tone, String) {
         let Self::Run { node, .. } = self;
         let printed = if let OpOutput::Printed(text) = ended.outcome { text.as_str() } else { "" };
-        (Tone::Plain, format!("shell on {node}: {}", if printed.is_empty() { "done" } else { printed }))
+        let summary = if printed.is_empty() { "no output".to_owned() } else { Self::summarize_output(printed) };
+        (Tone::Plain, format!("shell on {node}: {summary}"))
     }
 }

@@ -183,6 +183,11 @@ impl Lab {
         ops.retain(|_, op| op.command.as_ref().is_none_or(|command| !is_secret(&command.to_string())));
         answers.retain(|_, result| !shows(result));
         sql.take_if(|(_, result)| shows(result));
+        if let Some(script) = script {
+            script.transcript.clear();
+            script.last_error.take_if(|text| is_secret(text));
+            script.goal.feedback.take_if(|text| is_secret(text));
+        }
         for result in script.iter_mut().flat_map(|script| &mut script.results) {
             for text in [&mut result.detail, &mut result.wording].into_iter().filter(|text| is_secret(text)) {
                 text.clear();

@@ -415,6 +415,10 @@ pub enum Effect {
     Watch(Option<(OpId, String)>),
     /// Run a goal's query; `Msg::Queried` answers it.
     Query(QueryRun, GoalQuery),
+    /// Ask a node why its configuration files aren't in force; `Msg::Queried` answers it.
+    CheckConfigFiles(QueryRun, NodeName),
+    /// Submit `verify` as the lab's own command. It returns as a message, so a replay never starts one that its recording lacks.
+    Verify,
     /// Close the lesson's sessions, even if a statement runs in them.
     CloseSql,
     /// Let the lab's `archive_command` refuse new files, or accept them again.

@@ -5,6 +5,7 @@
 mod actions;
 mod checks;
 mod goal_queries;
+mod mistakes;
 mod query;
 mod reader;
 mod target_state;
@@ -26,6 +27,7 @@ pub fn advance_lesson(lab: &mut Lab) -> Vec<Effect> {
     let Some(mut playing) = LessonRunner::for_active_lesson(lab) else { return Vec::new() };
     if playing.lab.shared.stage == LabStage::Live && playing.poll_reset_before_jump() {
         playing.play_until_blocked();
+        playing.track_mistakes();
     }
     let now = playing.now();
     playing.script_mut().record_attempts(now);
@@ -151,6 +153,7 @@ impl<'a> LessonRunner<'a> {
         script.furthest = script.furthest.max(script.at);
         if !script.is_fast_forwarding() {
             script.jump = None;
+            script.last_error = None;
         }
         true
     }

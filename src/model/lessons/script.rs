@@ -8,25 +8,31 @@ use crate::model::commands::{Command, CompareCommand, ProcessEffect};
 use crate::model::lessons::condition::Condition;
 use crate::model::nodes::topology::Topology;
 use crate::model::work::comparison::ComparisonSubject;
-use crate::model::{OpId, Stamp};
+use crate::model::{NodeName, OpId, Stamp};
 
+mod feedback;
 mod goal;
 mod highlight;
 mod learner;
+mod mistake;
 mod pace;
 mod query;
 mod question;
 mod statements;
 mod step;
 mod task;
+mod typed;
 
+pub use feedback::{Feedback, FeedbackSource};
 pub use goal::{GoalProgress, GoalQuery, QueryReading, QueryRun};
 pub use highlight::{HighlightTarget, SCREEN_PARTS, ScreenPart};
 pub use learner::{HandIn, LearnerCommand, LearnerRecord, Solver, StepRecord};
+pub use mistake::{ExpectedRole, Mistake, MistakeKind};
 pub use query::{ExpectedResult, LessonQuery, summarize_result};
 pub use question::{HiddenEntries, QuizQuestion, without_predictions};
 pub use statements::LessonStatement;
 pub use step::{LEFT_TO_LEARNER, RECIPE_HEADING, Step, StepKind, StepResult};
+pub use typed::TranscriptEntry;
 
 /// The state of the current step.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -193,6 +199,18 @@ pub struct Script {
     /// Whose homework it is, if its recording is to be handed in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hand_in: Option<HandIn>,
+    /// What the lab has typed in shells for the learner, in order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub transcript: Vec<TranscriptEntry>,
+    /// The running nodes when the lesson began to wait for the learner; None while it doesn't wait.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expected_roles: Option<BTreeMap<NodeName, ExpectedRole>>,
+    /// Why the lesson's texts no longer apply.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mistake: Option<Mistake>,
+    /// Why the last attempt at the current step failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_error: Option<String>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -224,7 +242,8 @@ impl Script {
     /// Whether any of its steps sends SQL of its own.
     pub fn has_own_sql(&self) -> bool {
         let has_sql = |step: &Step| step.commands().iter().any(Command::carries_sql);
-        self.steps.iter().any(|s| s.query().is_some() || !s.queries.is_empty() || has_sql(s))
+        let polls = |step: &Step| !step.queries.is_empty() || step.feedback.iter().any(|one| one.query().is_some());
+        self.steps.iter().any(|step| step.query().is_some() || polls(step) || has_sql(step))
     }
 
     /// Whether it freezes nodes.
@@ -280,6 +299,7 @@ impl Script {
         (self.at, self.progress, self.hints) = (step, StepProgress::NotStarted, 0);
         (self.reread, self.last_mismatch, self.condition_broken_at) = (None, None, None);
         self.goal = GoalProgress::default();
+        self.expected_roles = None;
     }
 
     /// Whether a user is reading: false in a headless run and during a jump.

@@ -248,6 +248,13 @@ pub struct LogLine {
     pub text: String,
 }
 
+impl LogLine {
+    /// Whether it is a FATAL or a PANIC. A client that connects while the server starts or stops gets a FATAL of its own, which doesn't count.
+    pub fn is_fatal(&self) -> bool {
+        ["FATAL", "PANIC"].contains(&self.severity.as_str()) && !self.text.starts_with("the database system is ")
+    }
+}
+
 /// One observation of a node, including a failed attempt to sample it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum NodeObservation {

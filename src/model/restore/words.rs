@@ -151,10 +151,7 @@ fn explain_end_of_wal(model: Model, timeline: u32, lsn: Lsn) -> Option<String> {
 pub fn explain_failure(model: Model, request: &RestoreRequest) -> Option<String> {
     let node = model.node(&request.node)?;
     let logs = &node.logs;
-    let is_fatal = |severity: &str, text: &str| {
-        ["FATAL", "PANIC"].contains(&severity) && !text.starts_with("the database system is ")
-    };
-    let fatal = &logs.iter().rfind(|entry| is_fatal(&entry.line.severity, &entry.line.text))?.line.text;
+    let fatal = &logs.iter().rfind(|entry| entry.line.is_fatal())?.line.text;
     let why = if fatal.starts_with("recovery ended before configured recovery target") {
         let last = |prefix: &str| logs.iter().rev().find_map(|entry| entry.line.text.strip_prefix(prefix));
         let lsn = last("redo done at ").and_then(|rest| rest.split(' ').next()?.parse::<Lsn>().ok());

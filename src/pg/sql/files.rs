@@ -1,8 +1,11 @@
 //! What a server's files set, apart from PostgreSQL's defaults (manual: `pg_file_settings`, `pg_settings`, `pg_hba_file_rules`).
+//!
+//! A superuser runs these queries, so they must not find a function that a lesson has created in `public`.
 
 /// The lines that are in force or pending; the file that wins comes first. Columns: file, line, text, PostgreSQL's explanation, the manual's section
 /// by title (numbers change between versions), and the problem, if any.
 pub const FILES: &str = "\
+SET search_path = pg_catalog, pg_temp;
 SELECT file, line, says, means, subject, amiss FROM (
   SELECT regexp_replace(f.sourcefile, '.*/', '') AS file, f.sourceline AS line, f.name || ' = ' || f.setting AS says,
          short_desc AS means, category AS subject,
@@ -24,3 +27,15 @@ SELECT file, line, says, means, subject, amiss FROM (
          coalesce(error, '')
   FROM pg_hba_file_rules) AS lines
 ORDER BY array_position(ARRAY['standby.signal', 'command line', 'postgresql.auto.conf', 'postgresql.conf'], file), file, line";
+
+/// The first reason why the configuration files aren't in force, as a sentence; NULL if they are.
+pub const FIRST_PROBLEM: &str = "\
+SET search_path = pg_catalog, pg_temp;
+SELECT coalesce(
+  (SELECT format('line %s of pg_hba.conf is wrong: %s', line_number, error) FROM pg_hba_file_rules WHERE error IS NOT NULL LIMIT 1),
+  (SELECT CASE WHEN s.context = 'postmaster' THEN format('%s has changed; only a restart applies it', f.name)
+               ELSE format('line %s of %s is wrong: %s', f.sourceline, regexp_replace(f.sourcefile, '.*/', ''), f.error) END
+   FROM pg_file_settings f LEFT JOIN pg_settings s ON lower(s.name) = lower(f.name) WHERE f.error IS NOT NULL LIMIT 1),
+  (SELECT file || ' has changed; not reloaded yet'
+   FROM unnest(ARRAY['pg_hba.conf', 'postgresql.conf', 'postgresql.auto.conf']) AS file
+   WHERE (pg_stat_file(file, true)).modification > pg_conf_load_time() LIMIT 1))";

@@ -9,7 +9,7 @@ use crate::scenario::table::{self, Span, SpannedText, TomlTable};
 /// `within` of a goal by default, counted from the last step of the built-in solution.
 const GOAL_WITHIN_MS: u64 = 60_000;
 /// Each query of a step has a connection of its own.
-const QUERIES_MAX: usize = 8;
+pub(super) const QUERIES_MAX: usize = 8;
 
 impl StepParser<'_, '_> {
     pub(super) fn parse_task_goal(&mut self, task_span: &Span) -> SpannedStep {
@@ -23,6 +23,7 @@ impl StepParser<'_, '_> {
         let mut marks = TextSpans::default();
         (step.queries, marks.queries) = self.parse_queries("goal");
         (step.forbidden, marks.conditions) = self.parse_conditions("forbid");
+        self.parse_feedback(&mut step, &mut marks);
         SpannedStep { spans, marks, ..SpannedStep::implied_by_text(step, task_span) }
     }
 
@@ -30,6 +31,13 @@ impl StepParser<'_, '_> {
     pub(super) fn parse_target_state(&mut self, step: &mut Step, marks: &mut TextSpans, span: &Span) {
         (step.done, marks.conditions) = self.parse_conditions("done");
         (step.queries, marks.queries) = self.parse_queries("done");
+        match self.table.key_span("feedback") {
+            Some(_) if step.by_learner => self.parse_feedback(step, marks),
+            Some(key) if !self.table.has("task") => {
+                self.reader.error(key, "`feedback` belongs to a task, or to a step with you = true");
+            }
+            _ => {}
+        }
         let is_sequence = matches!(&step.kind, StepKind::Do(_));
         match self.table.key_span("done") {
             Some(key) if !step.by_learner => self.reader.error(key, "`done` belongs to a step with you = true"),
@@ -96,6 +104,6 @@ impl StepParser<'_, '_> {
             self.expand_vars(SpannedText { text: value, span: query.value_span("value").unwrap_or(span) })?.text;
         let on = self.expand_vars(query.text("on")?)?;
         let (node, span) = self.reader.parse(on)?;
-        Some((GoalQuery { name, node, text: text.trim().to_owned(), in_shell, value }, span))
+        Some((GoalQuery { name, node, text: text.trim().to_owned(), in_shell, gives_sentence: false, value }, span))
     }
 }

@@ -116,12 +116,16 @@ pub fn next_step(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
         return Err(why);
     }
     view.scroll.remove(&Panel::Lesson);
-    Ok(Some(Intent::Play(Playback::Next)))
+    let script = running_lesson(model)?;
+    let has_mistake = script.shown_mistake(model.shared.now).is_some();
+    Ok(Some(Intent::Play(if has_mistake { script.retry() } else { Playback::Next })))
 }
 
 pub fn why_next_step_is_blocked(model: Model) -> Option<String> {
     let Some(script) = &model.shared.script else { return running_lesson(model).err() };
-    if script.suspending_command(model.shared.now).is_some() || script.is_learners_turn() || script.reread.is_some() {
+    let is_off_course =
+        script.suspending_command(model.shared.now).is_some() || script.shown_mistake(model.shared.now).is_some();
+    if is_off_course || script.is_learners_turn() || script.reread.is_some() {
         return None;
     }
     let why = match script.progress {
@@ -280,7 +284,7 @@ fn select_node(lab: &Lab, view: &mut View, by: isize) {
     // From the last node the arrow leads to the first; Home and End stay at the ends.
     let next = if by.abs() == 1 { wrapped_index(now, by, order.len()) } else { clamped_index(now, by, order.len()) };
     if let Some(&(group, node)) = order.get(next) {
-        (view.group, view.node) = (group, Some(node.clone()));
+        view.select_node(group, node.clone());
     }
 }
 

@@ -67,7 +67,7 @@ pub struct KeyBinding {
     /// One sentence.
     pub help: &'static str,
     pub group: KeyCategory,
-    /// Its position in the hint line, from the left; 0: not there. 1 is for lessons only.
+    /// Its position in the hint line, from the left; 0: not there.
     pub hint: u8,
     continues_lesson: bool,
     /// The verbs of the commands that can be chosen in its window.

@@ -29,20 +29,38 @@ fn key_instruction_for(command: &Command, model: Model, view: &View) -> Option<S
         return Some(format!("select a server of {group} with the arrow keys, press `{key}` and choose it there"));
     }
     let selected = view.selected_node(model).map(|node| &node.name);
-    let names = || model.nodes.iter().map(|node| &node.name);
-    for node in selected.into_iter().chain(names().filter(|name| Some(*name) != selected)) {
-        let seen = View { node: Some(node.clone()), group: view.group, ..View::default() };
-        let is_it = |produced: Command| command.is_equivalent(&produced, names());
-        let produces_it =
-            |row: &&KeyBinding| matches!(row.handler, KeyHandler::Action(make) if make(model, &seen).is_ok_and(is_it));
-        if let Some(row) = TABLE.iter().find(produces_it) {
-            return Some(describe_key_press(selected, Some(node), row.keys[0], ""));
-        }
+    if let Some((row, node)) = action_binding_for(command, model, view) {
+        return Some(describe_key_press(selected, Some(node), row.keys[0], ""));
     }
     let row = window_binding_for(plain)?;
     let node =
         command.facts().names.into_iter().find(|name| row.group == KeyCategory::Node && model.node(name).is_some());
     Some(describe_key_press(selected, node.as_ref(), row.keys[0], "choose it there"))
+}
+
+/// The row of the key that issues a command, at once or through a window.
+pub(in crate::ui) fn binding_for_command(command: &Command, model: Model, view: &View) -> Option<&'static KeyBinding> {
+    if command.sql().is_some() {
+        return binding_by_label("SQL");
+    }
+    action_binding_for(command, model, view).map(|(row, _)| row).or_else(|| window_binding_for(command.split_group().1))
+}
+
+/// The row of the key that issues a command at once, and the node that must be selected for it.
+fn action_binding_for<'a>(
+    command: &Command,
+    model: Model<'a>,
+    view: &View,
+) -> Option<(&'static KeyBinding, &'a NodeName)> {
+    let selected = view.selected_node(model).map(|node| &node.name);
+    let names = || model.group.nodes.iter().map(|node| &node.name);
+    selected.into_iter().chain(names().filter(|name| Some(*name) != selected)).find_map(|node| {
+        let seen = View { node: Some(node.clone()), group: view.group, ..View::default() };
+        let is_it = |produced: Command| command.is_equivalent(&produced, names());
+        let produces_it =
+            |row: &&KeyBinding| matches!(row.handler, KeyHandler::Action(make) if make(model, &seen).is_ok_and(is_it));
+        Some((TABLE.iter().find(produces_it)?, node))
+    })
 }
 
 /// The row of the key that opens a window with this command.

@@ -22,7 +22,7 @@ const TABLE_WIDTH: u16 = 42;
 const PANEL_HEIGHT: u16 = 5;
 
 /// The panels that a text highlights and that exist now, without the cluster.
-fn panels_of<'a>(highlights: &'a [HighlightTarget], model: Model<'a>) -> impl Iterator<Item = Panel> {
+pub(super) fn panels_of<'a>(highlights: &'a [HighlightTarget], model: Model<'a>) -> impl Iterator<Item = Panel> {
     let panels = highlights.iter().filter_map(Panel::for_highlight);
     panels.filter(move |panel| *panel != Panel::Cluster && panel.is_available(model))
 }
@@ -48,7 +48,7 @@ impl PaneAllocator<'_> {
     /// A recipe is seen whole, unless the user looks at another panel.
     pub(super) fn shows_recipe(&self) -> bool {
         let step = self.model.shared.script.as_ref().and_then(Script::displayed_text_step);
-        matches!(self.view.focus, Panel::Cluster | Panel::Lesson) && step.is_some_and(Step::is_recipe)
+        matches!(self.view.focus, Panel::Cluster | Panel::Lesson | Panel::Shell) && step.is_some_and(Step::is_recipe)
     }
 
     fn height_above_text(&self, body: Rect) -> u16 {

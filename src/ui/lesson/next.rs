@@ -5,11 +5,11 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
 use crate::model::commands::Command;
-use crate::model::commands::admit::check_admission;
-use crate::model::lessons::script::{Script, Step, StepKind, StepProgress};
+use crate::model::lessons::script::{Script, StepKind, StepProgress};
 use crate::model::{Model, Stamp};
 use crate::ui::bindings::binding::KeyCategory;
-use crate::ui::bindings::instructions::{binding_by_label, instructions_for};
+use crate::ui::bindings::instructions::binding_by_label;
+use crate::ui::lesson::turn;
 use crate::ui::theme::Theme;
 use crate::ui::view::{Medium, View};
 use crate::ui::widgets::{self, spinner_frame};
@@ -45,25 +45,9 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
                 theme,
             );
         }
-        let commands = script.current_step().filter(|_| script.is_learners_turn()).map_or(&[][..], Step::commands);
-        if commands.len() > 1 || commands.iter().any(|command| command.shell_script().is_some()) {
-            return typing_lines(commands, script, width, view);
-        }
-        if let Some(wanted) = script.expected_command() {
-            let how = instructions_for(wanted, model, view);
-            let why_not = || check_admission(model, wanted).err().filter(|_| !wanted.targets_other_group(model));
-            let text = match &script.interfering_command {
-                Some(own) => {
-                    format!(" {}. Or `Space` resets the lab to before `{own}`", why_not().unwrap_or(how))
-                }
-                None => format!(" {how}. Space: the lab does it"),
-            };
-            let mut lines = badged_lines(widgets::badge("Your turn", theme.badge_good), &text, width, theme);
-            // The instructions for SQL have the statement already.
-            if let Some(typed) = wanted.by_hand(model).filter(|_| wanted.sql().is_none()) {
-                lines.extend(badged_lines(Span::styled(" By hand ", theme.strong), &typed, width, theme));
-            }
-            return lines;
+        let turn = turn::lines(script, model, width, view);
+        if !turn.is_empty() {
+            return turn;
         }
     }
     let tool = script.displayed_text_step().and_then(|step| binding_by_label(step.tool.as_ref()?));
@@ -76,37 +60,8 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
     lines
 }
 
-/// The commands that the learner is to type, each after the prompt of its place: a node's shell, or the lab's `:`.
-fn typing_lines(commands: &[Command], script: &Script, width: usize, view: &View) -> Vec<Line<'static>> {
-    let theme = &view.theme;
-    let has_shell = commands.iter().any(|command| command.shell_script().is_some());
-    let how = match binding_by_label("shell") {
-        _ if !has_shell => "type this".to_owned(),
-        Some(row) => format!("select the node, press `{}` and type", row.keys[0]),
-        None => "type this in `replab shell NODE`".to_owned(),
-    };
-    let space = script.interfering_command.as_ref().map_or_else(
-        || "Space: the lab does it".to_owned(),
-        |own| format!("Or `Space` resets the lab to before `{own}`"),
-    );
-    let text = match (view.focused_shell(), commands.first().and_then(|c| c.facts().names.into_iter().next())) {
-        (Some(shell), Some(node)) if has_shell && shell.node == node => " type this in the shell".to_owned(),
-        (Some(_), _) => format!(" press `Ctrl-]`, then {how}"),
-        (None, _) => format!(" {how}. {space}"),
-    };
-    let mut lines = badged_lines(widgets::badge("Your turn", theme.badge_good), &text, width, theme);
-    for command in commands {
-        let (prompt, text) = match (command.shell_script(), command.facts().names.first()) {
-            (Some(text), Some(node)) => (format!("{node}$ "), text.to_owned()),
-            _ => (":".to_owned(), command.to_string()),
-        };
-        lines.extend(prose::wrap_spans(&[Span::styled(prompt, theme.dim), Span::styled(text, theme.key)], width, 4));
-    }
-    lines
-}
-
 /// Text after a badge; what is between backticks is a key, or to be typed.
-fn badged_lines(badge: Span<'static>, text: &str, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+pub(super) fn badged_lines(badge: Span<'static>, text: &str, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let parts = text.split('`').enumerate();
     let spans = parts.map(|(n, part)| Span::styled(part, if n % 2 == 1 { theme.key } else { Style::new() }));
     prose::wrap_spans(&std::iter::once(badge).chain(spans).collect::<Vec<_>>(), width, 1)
@@ -125,14 +80,17 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
     let age = |since: &Stamp| metrics::format_elapsed(model.shared.now.ms_since(*since));
     let text = match (script.current_step().map(|s| &s.kind), &script.progress) {
         (Some(StepKind::Ask(question)), StepProgress::Asking(_)) => {
-            let text = if has_hints_left(script) { " answers, H gives a hint" } else { " answers" };
+            let has_hint_key = script.has_hints_left() && view.focused_shell().is_none();
+            let text = if has_hint_key { " answers, H gives a hint" } else { " answers" };
             return prompt_line(&format!("1 to {}", question.choices.len()), text, "", theme);
         }
         (Some(_), StepProgress::Reading(_)) if script.interactive => {
-            return continue_prompt_line(script, model, width, theme);
+            // In a shell the other keys would be typed.
+            let width_for_keys = if view.focused_shell().is_some() { 0 } else { width };
+            return continue_prompt_line(script, model, width_for_keys, theme);
         }
         (Some(StepKind::Do(commands)), StepProgress::Running { index, since, .. }) => {
-            format!("{}  {}", commands.get(*index).map(ToString::to_string).unwrap_or_default(), age(since))
+            format!("{}  {}", commands.get(*index).map(Command::as_typed).unwrap_or_default(), age(since))
         }
         (Some(StepKind::Together(commands)), StepProgress::Running { since, .. }) => {
             format!("{}  {}", commands.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "), age(since))
@@ -167,11 +125,7 @@ fn open_goal_line(script: &Script, width: usize, theme: &Theme) -> Line<'static>
         Some(step) if step.shell_only => " until the goal is reached, by shell and SQL",
         _ => " until the goal is reached   : types a command",
     };
-    prompt_line("Your turn", text, if has_hints_left(script) { "   H: a hint" } else { solution }, theme)
-}
-
-fn has_hints_left(script: &Script) -> bool {
-    script.current_step().is_some_and(|step| step.hints.len() > script.hints)
+    prompt_line("Your turn", text, if script.has_hints_left() { "   H: a hint" } else { solution }, theme)
 }
 
 fn continue_prompt_line(script: &Script, model: Model, width: usize, theme: &Theme) -> Line<'static> {

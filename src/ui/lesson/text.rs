@@ -41,8 +41,12 @@ pub(super) fn current_narration(script: &Script) -> String {
     let Some(step) = script.displayed_text_step() else { return script.summary.clone() };
     let present = script.current_step().filter(|_| script.reread.is_none());
     let hints = present.into_iter().flat_map(|step| &step.hints).take(script.hints);
-    let hints: String = hints.map(|hint| format!("\n\n*Hint:* {hint}")).collect();
+    let hints: String = hints.map(|hint| format!("\n\n{}", as_hint(hint))).collect();
     step_markdown(script, &step.kind) + &hints
+}
+
+pub(super) fn as_hint(hint: &str) -> String {
+    format!("*Hint:* {hint}")
 }
 
 fn step_markdown(script: &Script, kind: &StepKind) -> String {

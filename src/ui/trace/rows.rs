@@ -36,14 +36,18 @@ enum Importance {
 
 /// All rows that have lanes, in order.
 fn all_rows<'a>(trace: &'a CommitTrace, lanes: &Lanes, selected: Option<&TraceEvent>) -> Vec<(Importance, Row<'a>)> {
-    let rank = |node: &NodeName| lanes.ranked.iter().position(|ranked| *ranked == node);
+    // Where no reply is required and no link is slow, the stages of one standby are the story.
+    let shows_stages = trace.required_stage().is_none() && !trace.events.iter().any(TraceEvent::is_slow);
+    let mut ranked = lanes.ranked.clone();
+    if shows_stages {
+        // A standby may report two stages in one reply.
+        ranked.sort_by_key(|node| Reverse(trace.events.iter().filter(|event| event.standby() == Some(node)).count()));
+    }
+    let rank = |node: &NodeName| ranked.iter().position(|ranked| *ranked == node);
     let key_reply = |node: &NodeName| {
         let required = trace.required_stage().and_then(|stage| trace.first_reply(node, stage));
         required.or_else(|| trace.events.iter().rfind(|event| event.standby() == Some(node)))
     };
-    // Where no reply is required and no link is slow, the stages of one standby are the story.
-    let shows_stages =
-        lanes.has_notes && trace.required_stage().is_none() && !trace.events.iter().any(TraceEvent::is_slow);
     let span = trace.events.last().map_or(0, TraceEvent::at_us);
     let (mut rows, mut previous_us) = (Vec::new(), 0);
     for event in trace.events.iter().filter(|e| lanes.x_of(e.from.node()).and(lanes.x_of(e.to.node())).is_some()) {

@@ -124,6 +124,10 @@ impl Window for CommandWindow {
         WindowOutcome::Stay(None)
     }
 
+    fn stays_above_lesson(&self) -> bool {
+        true
+    }
+
     fn input_line(&mut self) -> Option<&mut InputLine> {
         Some(&mut self.input)
     }

@@ -1,4 +1,4 @@
-//! A question with its answers: whether to run a command that can't be undone, or what becomes of the servers on quitting.
+//! A question with its answers: whether to run a command that can't be undone or that a lesson didn't ask for, or what becomes of the servers on quitting.
 
 use ratatui::buffer::Buffer;
 use ratatui::style::Style;
@@ -7,6 +7,7 @@ use ratatui::text::Line;
 use crate::keys::{Intent, Key, QuitMode};
 use crate::model::commands::Command;
 use crate::model::commands::admit::{check_admission, confirmation_warning};
+use crate::model::lessons::script::Script;
 use crate::model::{LabStage, Model};
 use crate::ui::prose;
 use crate::ui::view::{Panel, View, Window, WindowOutcome};
@@ -20,6 +21,8 @@ const NEGLIGIBLE_WAL_BYTES: u64 = 4_096;
 pub enum Confirmation {
     /// Whether to run this command.
     Run(Command),
+    /// Whether to run this command, which the lesson didn't ask for. No single letter answers: it may be part of a typed word.
+    Unasked(Command),
     /// What happens to the servers on quitting.
     Quit,
     /// Whether to leave the lesson for this one before its end.
@@ -39,10 +42,17 @@ impl ConfirmWindow {
         Self { question: Confirmation::Quit, choice: usize::from(view.keep && model.shared.stage == LabStage::Live) }
     }
 
+    /// Whether this letter is an answer, and not a part of a word.
+    pub(in crate::ui) fn is_answered_by(&self, letter: char) -> bool {
+        self.question == Confirmation::Quit || "yn".contains(letter)
+    }
+
     /// The letter and the words of each answer.
     fn answer_keys_and_labels(&self, model: Model) -> Vec<(char, &'static str)> {
         match self.question {
-            Confirmation::Run(_) | Confirmation::Next(_) => vec![('y', "yes, do it"), ('n', "no")],
+            Confirmation::Run(_) | Confirmation::Unasked(_) | Confirmation::Next(_) => {
+                vec![('y', "yes, do it"), ('n', "no")]
+            }
             Confirmation::Quit if model.shared.stage == LabStage::Live => vec![
                 ('d', "destroy the lab"),
                 ('k', "keep the servers"),
@@ -57,7 +67,9 @@ impl ConfirmWindow {
 
     fn intent_for_key(&self, letter: char) -> Option<Intent> {
         match (&self.question, letter) {
-            (Confirmation::Run(command), 'y') => Some(Intent::Command(command.clone())),
+            (Confirmation::Run(command) | Confirmation::Unasked(command), 'y') => {
+                Some(Intent::Command(command.clone()))
+            }
             (Confirmation::Next(next), 'y') => Some(Intent::Quit(QuitMode::Next(next.clone()))),
             (Confirmation::Quit, 'd') => Some(Intent::Quit(QuitMode::Destroy)),
             (Confirmation::Quit, 'k') => Some(Intent::Quit(QuitMode::Keep)),
@@ -76,11 +88,15 @@ impl Window for ConfirmWindow {
         let theme = &view.theme;
         let (title, text) = match &self.question {
             Confirmation::Run(command) => (format!("{command}?"), confirmation_warning(model, command)),
+            Confirmation::Unasked(command) => (format!("{command}?"), describe_unasked(model, command)),
             Confirmation::Next(next) => (format!("Lesson {next} now?"), "This lesson isn't over. Its lab is removed.".to_owned()),
             Confirmation::Quit if model.shared.stage != LabStage::Live => ("Quit?".to_owned(), "The lab is not up. Everything created so far is removed.".to_owned()),
             Confirmation::Quit => ("Quit?".to_owned(), "What should happen to the servers? Kept servers continue to run without replab. Their links become direct. The last lines say how to connect to them and how to remove them.".to_owned()),
         };
-        let foot = "↑↓ select   Enter confirms   Esc cancels";
+        let foot = match self.question {
+            Confirmation::Unasked(_) => "y selects   Enter confirms   Esc cancels",
+            _ => "↑↓ select   Enter confirms   Esc cancels",
+        };
         let lines = prose::wrap(&text, Style::new(), 60.min(usize::from(buf.area.width).saturating_sub(6)));
         let choices = self.answer_keys_and_labels(model);
         let inner = draw_window_frame(buf, (66, (lines.len() + choices.len()) as u16 + 5), &title, foot, theme);
@@ -92,9 +108,15 @@ impl Window for ConfirmWindow {
         widgets::lines(buf, widgets::skip_top_rows(rest, 1), badges);
     }
 
-    fn key(&mut self, key: Key, model: Model, _: &mut View) -> WindowOutcome {
+    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
         let choices = self.answer_keys_and_labels(model);
+        let is_unasked = matches!(self.question, Confirmation::Unasked(_));
         match key {
+            Key::Char(answer @ ('y' | 'n')) if is_unasked => self.choice = usize::from(answer == 'n'),
+            Key::Char(other) if is_unasked => {
+                view.catch_typing(format!("…{other}"));
+                return WindowOutcome::Close(None);
+            }
             Key::Left | Key::Up | Key::BackTab => self.choice = wrapped_index(self.choice, -1, choices.len()),
             Key::Right | Key::Down | Key::Tab => self.choice = wrapped_index(self.choice, 1, choices.len()),
             Key::Enter => {
@@ -115,8 +137,20 @@ fn needs_confirmation(model: Model, command: &Command) -> bool {
     command.facts().needs_confirmation || command.promoted_standby().is_some_and(is_behind)
 }
 
+fn describe_unasked(model: Model, command: &Command) -> String {
+    let script = model.shared.script.as_ref();
+    let reason = match script.and_then(Script::expected_command) {
+        Some(wanted) if wanted.shell_script().is_none() => format!("The lesson asks for {wanted}, not for this."),
+        _ => "The lesson didn't ask for this.".to_owned(),
+    };
+    if needs_confirmation(model, command) {
+        return format!("{reason} {}", confirmation_warning(model, command));
+    }
+    format!("{reason} To type a shell command, press Esc and then $.")
+}
+
 impl View {
-    /// Submits a command, asking for confirmation if it needs one; else returns why it can't run now.
+    /// Submits a typed command, asking for confirmation if it needs one; else returns why it can't run now.
     pub(in crate::ui) fn submit(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
         check_admission(model, &command)?;
         if command.split_group().1.facts().traces {
@@ -130,8 +164,26 @@ impl View {
         Ok(None)
     }
 
-    /// The same, but tells the user why it can't run.
+    /// Submits the command of a key. In a lesson, one that changes something must be what the step asks for, or be confirmed.
+    pub(in crate::ui) fn submit_key(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
+        let Some(script) = &model.shared.script else { return self.submit(model, command) };
+        let is_asked =
+            script.expected_command().is_some_and(|wanted| wanted.is_equivalent(&command, model.node_names()));
+        if is_asked || command.facts().read_only {
+            return self.submit(model, command);
+        }
+        check_admission(model, &command)?;
+        self.windows.push(Box::new(ConfirmWindow { question: Confirmation::Unasked(command), choice: 1 }));
+        Ok(None)
+    }
+
+    /// Submits a command that was chosen in a window, or tells the user why it can't run.
     pub(in crate::ui) fn run(&mut self, model: Model, command: Command) -> Option<Intent> {
-        self.submit(model, command).unwrap_or_else(|why| self.show_refusal(&why))
+        // A window may reach the value that the step asks for by way of others.
+        let verb = |command: &Command| command.to_string().split(' ').next().map(str::to_owned);
+        let wanted = model.shared.script.as_ref().and_then(Script::expected_command);
+        let is_harmless = !command.is_shortcut() || wanted.is_some_and(|wanted| verb(wanted) == verb(&command));
+        let submitted = if is_harmless { self.submit(model, command) } else { self.submit_key(model, command) };
+        submitted.unwrap_or_else(|why| self.show_refusal(&why))
     }
 }

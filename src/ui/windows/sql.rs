@@ -54,7 +54,7 @@ impl Window for SqlWindow {
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
         let theme = &view.theme;
-        let size = (buf.area.width.saturating_sub(6).min(120), buf.area.height.saturating_sub(4).min(30));
+        let size = (buf.area.width.saturating_sub(6).min(120), buf.area.height.saturating_sub(4).clamp(10, 30));
         let foot = "Enter runs   ↑ earlier   PgUp PgDn   Tab other node   Esc closes";
         let inner = draw_window_frame(buf, size, &format!("SQL on {}", self.node), foot, theme);
         self.input.draw(buf, inner, &format!("{}=# ", self.node), theme);
@@ -86,6 +86,10 @@ impl Window for SqlWindow {
         WindowOutcome::Stay(None)
     }
 
+    fn stays_above_lesson(&self) -> bool {
+        true
+    }
+
     fn input_line(&mut self) -> Option<&mut InputLine> {
         Some(&mut self.input)
     }
@@ -93,7 +97,11 @@ impl Window for SqlWindow {
 
 /// Who answered, with its notices and its error.
 fn result_header_lines(from: &NodeName, result: &SqlResult, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let what = if result.error.is_some() { "refused:".to_owned() } else { format!("answered: {}", result.tag) };
+    let what = match &result.error {
+        Some(_) => "refused:".to_owned(),
+        None if result.columns.is_empty() => format!("answered: {}", result.tag),
+        None => "answered:".to_owned(),
+    };
     let mut lines = vec![Line::styled(format!("{from} {what}"), theme.dim)];
     lines.extend(result.notices.iter().flat_map(|notice| prose::wrap(notice, theme.warn, width)));
     if let Some((state, why)) = &result.error {

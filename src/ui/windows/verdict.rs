@@ -48,9 +48,10 @@ impl Window for VerdictWindow {
             Verdict::Unknown(_) | Verdict::Broken(_) => theme.bad,
         };
         let width = 74.min(usize::from(buf.area.width).saturating_sub(6));
-        let sentences = [capitalize(&v.describe_losses()), v.describe_guarantee()];
-        let wrap = |text: &String| prose::wrap(&format!("{}.", text.trim_end_matches('.')), style, width);
-        let mut summary: Vec<_> = sentences.iter().flat_map(wrap).collect();
+        let wrap = |text: String, style| prose::wrap(&format!("{}.", text.trim_end_matches('.')), style, width);
+        let is_allowed_loss = v.lost > 0 && v.verdict == Verdict::Sound;
+        let mut summary = wrap(capitalize(&v.describe_losses()), if v.lost > 0 { theme.bad.bold() } else { style });
+        summary.extend(wrap(v.describe_guarantee(), if is_allowed_loss { theme.dim } else { style }));
         let written = v.written.as_deref().unwrap_or_default();
         if let Some(text) = row_changes::describe_lost_changes(written) {
             let style = if written.iter().any(|of| of.lost > 0) { theme.warn } else { Style::new() };

@@ -5,12 +5,12 @@ use std::fmt::Write as _;
 use replab::model::lessons::script::{LessonQuery, QuizQuestion, Script, Step, StepKind};
 use replab::scenario::Scenario;
 use replab::scenario::course::{BUILT_IN, CourseLesson};
-use replab::scenario::recipes::SHIPPED_RECIPES;
+use replab::scenario::recipes::{Recipe, SHIPPED_RECIPES};
 
 /// The list of all pages.
 pub fn contents(lessons: &[Scenario]) -> String {
     let mut text = "# The course\n\nEvery lesson as it appears on the screen, for preparing a class or for reference. `replab play NUMBER` plays one on real \
-                    servers. [A class of 90 minutes](../class.md) says what to play when. [The pages for browsers](../pages.md) also have the animations.\n\nThe pages from 41 on reveal the cause and a solution: \
+                    servers. [Teaching a class](../class.md) says what to play when. [The pages for browsers](../pages.md) also have the animations.\n\nThe pages from 41 on reveal the cause and a solution: \
                     play these exercises first.\n\n## Core path\n\nIf replication is new to you, start with these lessons. They are marked ◆ below.\n\n"
         .to_owned();
     for (n, lesson) in (1..).zip(lessons.iter().filter(|lesson| position(lesson).is_core)) {
@@ -33,26 +33,33 @@ fn position(lesson: &Scenario) -> &'static CourseLesson {
     BUILT_IN.lesson_of(&lesson.script.name).unwrap()
 }
 
-/// All recipes, each with the lessons that end with it.
+/// All recipes, each with the lessons that show or name it.
 pub fn cheat_sheet(lessons: &[Scenario]) -> String {
     let mut text = "# Cheat sheet\n\nThe commands of [the course](course/README.md), for PostgreSQL 15 and later without replab. A test runs each recipe on plain servers.\n\n\
-                    `p$` is a shell of the user `postgres` on the host p, with `PGDATA` set and PostgreSQL's programs on the `PATH`. `p=#` is `psql` there, as a superuser. \
-                    An indented line continues a command. p is the primary, and s1 and s2 are its standbys; a publishes, and b subscribes. Choose your own password for `secret`. \
+                    `p$` is a shell of the user `postgres` on the host p, with PostgreSQL's programs on the `PATH`. `p=#` is `psql` there, as a superuser. \
+                    An indented line continues a command. p is the primary, and s1 and s2 are its standbys; a publishes, and b subscribes. Choose your own passwords for `secret` and `admin`. \
                     Where a service manager runs PostgreSQL, start and stop the server with it instead of `pg_ctl`. Debian and Ubuntu keep `pg_hba.conf` outside `PGDATA`: see `SHOW hba_file`.\n\n"
         .to_owned();
     for title in SHIPPED_RECIPES.iter().map(|recipe| &recipe.title) {
-        let _ = writeln!(text, "- [{title}](#{})", title.to_lowercase().replace(' ', "-"));
+        let _ = writeln!(text, "- [{title}](#{})", anchor(title));
     }
     for recipe in SHIPPED_RECIPES.iter() {
         let markdown = recipe.markdown();
-        let shows = |step: &Step| matches!(&step.kind, StepKind::Say(text) if text.ends_with(&markdown));
+        let shows = |step: &Step| {
+            step.related_recipes.contains(&recipe.name)
+                || matches!(&step.kind, StepKind::Say(text) if text.ends_with(&markdown))
+        };
         let users = lessons.iter().map(|lesson| &lesson.script).filter(|script| script.steps.iter().any(shows));
         let links: Vec<String> = users.map(|s| format!("[{}](course/{}.md)", &s.name[..2], s.name)).collect();
-        assert!(!links.is_empty(), "no lesson ends with {}", recipe.name);
+        assert!(!links.is_empty(), "no lesson leads to {}", recipe.name);
         let _ =
             writeln!(text, "\n## {}\n\n{markdown}\n\nRecipe `{}`, in {}.", recipe.title, recipe.name, links.join(", "));
     }
     text
+}
+
+fn anchor(title: &str) -> String {
+    title.to_lowercase().replace(' ', "-")
 }
 
 /// The page of a lesson.
@@ -79,6 +86,13 @@ pub fn page(lesson: &Scenario) -> String {
             text += "\nOne solution:\n";
         }
         text += &step_text(script, step);
+    }
+
+    let related = script.steps.iter().flat_map(|step| &step.related_recipes).filter_map(|name| Recipe::shipped(name));
+    let links: Vec<String> =
+        related.map(|recipe| format!("[{}](../cheat-sheet.md#{})", recipe.title, anchor(&recipe.title))).collect();
+    if !links.is_empty() {
+        let _ = writeln!(text, "\nSee also: {}.", links.join(", "));
     }
     text
 }

@@ -172,7 +172,7 @@ fn copy_that_was_restored_by_hand_is_no_member() {
         let model = lab.model.first_group();
         assert_eq!((model.primary.clone(), model.faults(), model.timelines.len()), (Some(name("p")), vec![], 1));
         let screen = picture(&lab.model, &view(), (80, 24));
-        assert!(screen.contains("4 missing"), "{screen}");
+        assert!(screen.contains("lacks 4 writes"), "{screen}");
         for command in [
             "switchover r",
             "follow r p",

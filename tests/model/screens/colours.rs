@@ -9,7 +9,7 @@ use replab::ui::{ColourMode, Glyphs, Shade};
 
 #[test]
 fn ascii_means_ascii() {
-    for model in [
+    for model in vec![
         crate::support::models::frozen(),
         crate::support::models::lesson(),
         crate::support::models::busy(),

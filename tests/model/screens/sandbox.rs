@@ -63,7 +63,7 @@ fn orphaned() -> Lab {
 
 #[test]
 fn key_line_starts_with_the_next_step_and_its_key_does_it() {
-    for (lab, start, keys, expected) in [
+    for (lab, start, keys, expected) in vec![
         (models::loaded(), " ↑↓ node  z lag s1 ", "z", "replay pause s1"),
         (models::busy(), " z resume s2 ", "z", "replay resume s2"),
         (models::killed(), " O failover ", "O", "failover"),

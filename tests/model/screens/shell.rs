@@ -37,7 +37,7 @@ fn shell_prompt_is_visible_at_every_size() {
         for size in [60, 80, 110, 150, 250].into_iter().flat_map(|w| [16, 20, 24, 31, 32, 70].map(|h| (w, h))) {
             let mut view = typing(&lab, size);
             let drawn = picture(&lab, &view, size);
-            assert!(["Cluster", "line 30", "s1$", "Ctrl-]"].iter().all(|part| drawn.contains(part)), "{drawn}");
+            assert!([" p ", "line 30", "s1$", "Ctrl-]"].iter().all(|part| drawn.contains(part)), "{drawn}");
             view.leave_shell();
             let drawn = picture(&lab, &view, size);
             assert!(drawn.contains("s1$") && !drawn.contains("Ctrl-]"), "{drawn}");

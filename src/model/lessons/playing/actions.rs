@@ -131,6 +131,7 @@ impl LessonRunner<'_> {
             Some(part) => self.fail_step_and_end_lesson(format!("{why}; \"{part}\" was the expected reason")),
             None if is_learners_turn && (script.goal.is_learners_attempt || !script.by_effect) => {
                 self.log_to_journal(Tone::Warn, format!("{why}; try again, or `[` restarts the chapter"));
+                self.script_mut().last_error = Some(why);
                 self.keep_step_waiting(StepProgress::AwaitingLearner(self.now()))
             }
             None if !is_learners_turn && self.suspend_if_learner_deviated() => {

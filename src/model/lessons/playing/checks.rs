@@ -141,7 +141,7 @@ impl LessonRunner<'_> {
         self.now().ms_since(since) > 2_000 || self.nodes().filter(|node| node.is_responding()).all(is_sampled)
     }
 
-    fn nodes(&self) -> impl Iterator<Item = &Node> {
+    pub(super) fn nodes(&self) -> impl Iterator<Item = &Node> {
         self.lab.groups.iter().flat_map(|group| &group.nodes)
     }
 }

@@ -1,37 +1,122 @@
-//! Polls the queries of a goal. They are no commands: the journal doesn't report them.
+//! Polls the queries of a goal and of its feedback. They are no commands: the journal doesn't report them.
 
-use crate::model::Lab;
+use crate::model::basics::text::{clip_chars, escape_control_chars};
 use crate::model::lab::messages::Effect;
 use crate::model::lessons::playing::LessonRunner;
-use crate::model::lessons::script::{QueryReading, QueryRun};
+use crate::model::lessons::script::{FeedbackSource, GoalProgress, GoalQuery, QueryReading, QueryRun};
+use crate::model::{Lab, Stamp};
 
 /// The time between an answer and the next run of its query.
 const POLL_INTERVAL_MS: u64 = 700;
+/// A sentence from a server is cut after so many characters.
+const SENTENCE_CHARS: usize = 200;
 
 /// Stores the answer to a goal's query, unless its step is over.
 pub fn on_goal_answer(lab: &mut Lab, run: QueryRun, answer: Result<String, String>) -> Vec<Effect> {
-    let reading = lab.shared.script.as_mut().and_then(|script| script.goal.readings.get_mut(run.index));
-    if let Some(reading) = reading.filter(|reading| reading.running == Some(run)) {
+    let Some(script) = &mut lab.shared.script else { return Vec::new() };
+    let GoalProgress { readings, feedback_readings, config_readings, .. } = &mut script.goal;
+    let mut readings = readings.iter_mut().chain(feedback_readings).chain(config_readings.values_mut());
+    if let Some(reading) = readings.find(|reading| reading.running == Some(run)) {
         *reading = QueryReading { running: None, answer: Some((lab.shared.now, answer)) };
     }
     Vec::new()
 }
 
+impl QueryReading {
+    /// Returns whether to start this run: not while the query is running or its answer is recent.
+    fn start_if_due(&mut self, run: QueryRun) -> bool {
+        let is_recent = |at: Stamp| run.asked.ms_since(at) < POLL_INTERVAL_MS;
+        let is_due = self.running.is_none() && !self.answer.as_ref().is_some_and(|(at, _)| is_recent(*at));
+        if is_due {
+            self.running = Some(run);
+        }
+        is_due
+    }
+
+    fn poll(&mut self, query: &GoalQuery, run: QueryRun) -> Option<Effect> {
+        self.start_if_due(run).then(|| Effect::Query(run, query.clone()))
+    }
+
+    fn sentence(&self) -> Option<String> {
+        let (_, Ok(text)) = self.answer.as_ref()? else { return None };
+        let text = text.lines().next()?.trim();
+        (!text.is_empty() && text != "NULL").then(|| escape_control_chars(&clip_chars(text, SENTENCE_CHARS)))
+    }
+}
+
 impl LessonRunner<'_> {
     /// Starts the current step's queries that are due, and notes which of its conditions hold.
     pub(super) fn refresh_goal(&mut self) {
-        let (now, step, count) = (self.now(), self.script().at, self.current_step().queries.len());
-        self.script_mut().goal.readings.resize_with(count, QueryReading::default);
-        for index in 0..count {
-            let reading = &mut self.script_mut().goal.readings[index];
-            let is_due = reading.answer.as_ref().is_none_or(|(at, _)| now.ms_since(*at) >= POLL_INTERVAL_MS);
-            if is_due && reading.running.is_none() {
-                let run = QueryRun { step, index, asked: now };
-                reading.running = Some(run);
-                self.effects.push(Effect::Query(run, self.current_step().queries[index].clone()));
-            }
+        let asked = self.now();
+        let Some(script) = &mut self.lab.shared.script else { return };
+        let queries = &script.steps[script.at].queries;
+        script.goal.readings.resize_with(queries.len(), QueryReading::default);
+        for (index, (query, reading)) in queries.iter().zip(&mut script.goal.readings).enumerate() {
+            self.effects.extend(reading.poll(query, QueryRun { step: script.at, index, asked }));
         }
+
         let met = self.current_step().conditions().iter().map(|condition| self.check(condition).0).collect();
         self.script_mut().met = met;
+        let script = self.script();
+        if script.is_interactive() && (script.has_open_task() || script.learner_acted) {
+            let config_problem = self.poll_config_files();
+            self.script_mut().goal.feedback = config_problem.or_else(|| self.poll_feedback());
+        }
+    }
+
+    /// A syntax error or a forgotten reload, on a node whose shell the step needs.
+    fn poll_config_files(&mut self) -> Option<String> {
+        let asked = self.now();
+        let script = self.script();
+        let model = self.lab.first_group();
+        let needs_reload = script.lines_to_type(model).iter().any(|line| line.script.contains("reload"));
+        if script.learner.shells == 0 || !(needs_reload || script.has_open_task()) {
+            return None;
+        }
+        let mut nodes = script.shells_of_step(model);
+        nodes.retain(|name| self.nodes().any(|node| node.name == *name && node.is_responding()));
+
+        let script = self.lab.shared.script.as_mut()?;
+        let step = &script.steps[script.at];
+        let first_index = step.queries.len() + step.feedback.len();
+        script.goal.config_readings.retain(|node, _| nodes.contains(node));
+        let mut problem = None;
+        for (index, node) in (first_index..).zip(nodes) {
+            let run = QueryRun { step: script.at, index, asked };
+            let reading = script.goal.config_readings.entry(node.clone()).or_default();
+            problem = problem.or_else(|| Some(format!("on {node}, {}", reading.sentence()?)));
+            if reading.start_if_due(run) {
+                self.effects.push(Effect::CheckConfigFiles(run, node));
+            }
+        }
+        problem
+    }
+
+    /// The sentence of the first entry that has one. The queries of later entries aren't run.
+    fn poll_feedback(&mut self) -> Option<String> {
+        let asked = self.now();
+        let entries = self.current_step().feedback.iter();
+        let applies: Vec<bool> =
+            entries.map(|entry| entry.when.iter().all(|condition| self.check(condition).0)).collect();
+
+        let script = self.lab.shared.script.as_mut()?;
+        let step = &script.steps[script.at];
+        script.goal.feedback_readings.resize_with(step.feedback.len(), QueryReading::default);
+        let mut sentence = None;
+        for (number, (entry, reading)) in step.feedback.iter().zip(&mut script.goal.feedback_readings).enumerate() {
+            if sentence.is_some() || !applies[number] {
+                reading.answer = None;
+                continue;
+            }
+            sentence = match &entry.source {
+                FeedbackSource::Text(text) => Some(text.clone()),
+                FeedbackSource::Query(query) => {
+                    let run = QueryRun { step: script.at, index: step.queries.len() + number, asked };
+                    self.effects.extend(reading.poll(query, run));
+                    reading.sentence()
+                }
+            };
+        }
+        sentence
     }
 }

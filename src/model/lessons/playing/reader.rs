@@ -45,6 +45,7 @@ fn resume_lesson(lab: &mut Lab) {
         StepProgress::NotStarted => {}
     }
     script.goal.readings.clear();
+    script.goal.feedback_readings.clear();
     script.autoplay_since = script.autoplay_since.map(|_| now);
     let caveat = if script.is_over() { "" } else { "; it expects the cluster as it left it: [ rebuilds it" };
     lab.log(Actor::User, Tone::Plain, format!("back at the lesson \"{}\"{caveat}", script.title));
@@ -112,7 +113,7 @@ impl LessonRunner<'_> {
         let script = self.script_mut();
         if script.can_show_solution() {
             self.show_solution();
-        } else if script.current_step().is_some_and(|step| step.hints.len() > script.hints) {
+        } else if script.has_hints_left() {
             script.hints += 1;
             script.hints_taken += 1;
             script.record_hints();
@@ -158,6 +159,8 @@ impl LessonRunner<'_> {
         script.go_to(0);
         script.results.clear();
         script.statements.clear();
+        script.mistake = None;
+        script.last_error = None;
         (script.interfering_command, script.deviating_command, script.showing_solution) = (None, None, false);
         script.learner_acted = false;
         let name = match script.steps.get(target_step).and_then(|step| step.chapter.as_ref()) {
@@ -185,6 +188,7 @@ impl LessonRunner<'_> {
         );
         self.jump_to_step(target);
         self.script_mut().skipped = skipped;
+        self.script_mut().last_error = Some(why.to_owned());
         true
     }
 

@@ -4,7 +4,7 @@ use crate::model::lab::journal::Tone;
 use crate::model::lessons::condition::Condition;
 use crate::model::lessons::playing::LessonRunner;
 use crate::model::lessons::playing::checks::WatchResult;
-use crate::model::lessons::script::{GoalProgress, StepProgress};
+use crate::model::lessons::script::{FeedbackSource, GoalProgress, MistakeKind, StepProgress};
 
 const WRITES_ARE_LOST: &str = "acknowledged writes are lost, and they can't be recovered from here";
 
@@ -22,7 +22,13 @@ impl LessonRunner<'_> {
     /// Checks a goal. A learner has unlimited time.
     pub(super) fn poll_goal_step(&mut self, conditions: &[Condition], within_ms: u64, hold_for_ms: u64) -> bool {
         self.refresh_goal();
-        if let Some(why) = self.forbidden_state() {
+        if let Some(broken) = self.broken_prohibition() {
+            let why = format!("{}, and the task forbids that", broken.describe_target());
+            let explanation = self.current_step().feedback.iter().find_map(|entry| match &entry.source {
+                FeedbackSource::Text(text) if entry.when == [broken.clone()] => Some(text.clone()),
+                FeedbackSource::Text(_) | FeedbackSource::Query(_) => None,
+            });
+            self.record_mistake(MistakeKind::Forbidden(explanation.unwrap_or_else(|| why.clone())));
             return self.fail_step_and_end_lesson(why);
         }
         self.script_mut().goal.dead_end = self.loss_since_task_began().map(str::to_owned);
@@ -53,11 +59,10 @@ impl LessonRunner<'_> {
     }
 
     /// What the task forbids, if it has happened.
-    fn forbidden_state(&self) -> Option<String> {
+    fn broken_prohibition(&self) -> Option<Condition> {
         let mut forbidden = self.current_step().forbidden.iter();
         let broken = forbidden.find(|condition| self.lab.check(condition).0)?;
-        self.all_sampled_since(self.step_started_at())
-            .then(|| format!("{}, and the task forbids that", broken.describe_target()))
+        self.all_sampled_since(self.step_started_at()).then(|| broken.clone())
     }
 
     /// The loss that makes the goal unreachable, if `verify` has found one.

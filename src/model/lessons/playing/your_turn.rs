@@ -1,7 +1,7 @@
 //! Actions left to the learner: the lesson continues once the learner runs the command or reaches its `target_state`, or `Space` lets the lab run it.
 //! If the learner does something else, the lesson is suspended until the cluster matches it again.
 
-use crate::model::commands::Command;
+use crate::model::commands::{Command, Sql};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::Effect;
 use crate::model::lessons::playing::LessonRunner;
@@ -27,7 +27,10 @@ pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Opt
     // The lesson's texts and conditions are about its own query.
     let replaces_watch =
         is_watch(command) && script.steps.iter().take(script.at).flat_map(Step::commands).any(is_watch);
-    if script.expected_command().is_some_and(is_wanted) {
+    let is_expected = script.expected_command().is_some_and(is_wanted);
+    let wrong_node = script.expected_command().and_then(|wanted| describe_wrong_node(wanted, command));
+    playing.script_mut().last_error = wrong_node;
+    if is_expected {
         playing.mark_action_start();
         playing.script_mut().goal.is_learners_attempt = true;
         playing.script_mut().record_sql(command, ops);
@@ -40,6 +43,15 @@ pub fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Opt
             playing.record_deviation(command, undo);
         }
     }
+}
+
+/// For the lesson's statement on another node than the lesson's.
+fn describe_wrong_node(wanted: &Command, given: &Command) -> Option<String> {
+    let wanted_node = &wanted.sql()?.node;
+    let given = given.sql()?;
+    let moved: Command = Sql { node: wanted_node.clone(), ..given.clone() }.into();
+    let is_misplaced = given.node != *wanted_node && wanted.is_equivalent(&moved, [].iter());
+    is_misplaced.then(|| format!("that statement went to {}, but this step is for {wanted_node}", given.node))
 }
 
 /// From now on the learner may change the cluster unseen.

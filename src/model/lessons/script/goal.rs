@@ -1,5 +1,7 @@
 //! What the learner is to reach: the goal of a task, or the target state of a "Your turn". Both may have queries that the lab polls.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::model::lessons::condition::Condition;
@@ -22,6 +24,9 @@ pub struct GoalQuery {
     /// Whether it is a line of `sh`. Its value is "yes" if it exits with 0, else "no".
     #[serde(default)]
     pub in_shell: bool,
+    /// Whether its value is a sentence of feedback instead. That of a line of `sh` is what it prints.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub gives_sentence: bool,
     /// The one value that it must give, as text.
     pub value: String,
 }
@@ -30,7 +35,7 @@ pub struct GoalQuery {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueryRun {
     pub step: usize,
-    /// Its index among the step's queries.
+    /// Its index among the step's queries. The entries of the step's feedback are numbered after those, and then its nodes.
     pub index: usize,
     /// When it was started.
     pub asked: Stamp,
@@ -58,6 +63,15 @@ pub struct GoalProgress {
     pub is_learners_attempt: bool,
     /// Why the goal can't be reached any more.
     pub dead_end: Option<String>,
+    /// One for each entry of the step's feedback, once it is polled.
+    #[serde(default)]
+    pub feedback_readings: Vec<QueryReading>,
+    /// One for each node whose configuration files the step may change.
+    #[serde(default)]
+    pub config_readings: BTreeMap<NodeName, QueryReading>,
+    /// What is wrong with those files, or else the sentence of the first entry that has one.
+    #[serde(default)]
+    pub feedback: Option<String>,
 }
 
 impl GoalQuery {
@@ -73,6 +87,10 @@ impl GoalQuery {
             line.char_indices().nth(ANSWER_CHARS).map_or(line.clone(), |(at, _)| format!("{}…", &line[..at]))
         };
         let name = self.name.clone().unwrap_or_else(|| format!("{} on {}", clip(&self.text), self.node));
+        // "f; goal: t" says less than the name and its tick.
+        if self.name.is_some() && (self.in_shell || self.value == "t") {
+            return name;
+        }
         let current = match reading.and_then(|r| r.answer.as_ref()) {
             None => "unknown".to_owned(),
             Some((_, Ok(value))) => clip(value),

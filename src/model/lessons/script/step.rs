@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::commands::Command;
 use crate::model::lessons::condition::{Condition, Metric};
-use crate::model::lessons::script::{ExpectedResult, GoalQuery, HighlightTarget, LessonQuery, QuizQuestion};
+use crate::model::lessons::script::{ExpectedResult, Feedback, GoalQuery, HighlightTarget, LessonQuery, QuizQuestion};
 
 /// The heading and the name of the texts that say how to do it without replab.
 pub const RECIPE_HEADING: &str = "On your own server";
@@ -125,6 +125,12 @@ pub struct Step {
     /// For a question or a task: what it is worth, if the file says so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub points: Option<u32>,
+    /// For a goal or a turn of the learner: the state of their work in words.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub feedback: Vec<Feedback>,
+    /// For a lesson's last text: the names of the shipped recipes that a key shows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub related_recipes: Vec<String>,
 }
 
 impl Step {

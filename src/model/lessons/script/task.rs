@@ -34,6 +34,11 @@ impl Script {
         if step.is_solution && self.interactive && !has_run { "a step of the lab's solution" } else { &step.name }
     }
 
+    /// Whether the current step has a hint that isn't shown yet.
+    pub fn has_hints_left(&self) -> bool {
+        self.current_step().is_some_and(|step| step.hints.len() > self.hints)
+    }
+
     /// Whether the next hint is the lab's solution: all others were taken.
     pub fn can_show_solution(&self) -> bool {
         !self.showing_solution

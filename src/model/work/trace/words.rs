@@ -51,6 +51,17 @@ impl CommitTrace {
         }
     }
 
+    /// "flushed+replayed" for a reply that is also the first to report the stage before its own.
+    pub fn stages_reported_together(&self, reply: &TraceEvent) -> Option<String> {
+        let earlier = match reply.message {
+            TraceMessage::Replayed => TraceMessage::Flushed,
+            TraceMessage::Flushed => TraceMessage::Written,
+            TraceMessage::Commit | TraceMessage::Wal | TraceMessage::Written | TraceMessage::Answer => return None,
+        };
+        let is_first = self.first_reply(reply.standby()?, earlier) == Some(reply);
+        is_first.then(|| format!("{}+{}", earlier.label(), reply.message.label()))
+    }
+
     /// How the result rates for the client.
     pub fn tone(&self) -> Tone {
         match self.outcome {

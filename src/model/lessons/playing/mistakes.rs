@@ -1,0 +1,126 @@
+//! Notices when the learner stops or promotes a server that the step didn't ask for, and has the cost of a mistake measured.
+//!
+//! Nothing here moves the lesson, so older recordings replay as they were played. The screen shows the mistake instead of the text.
+
+use std::collections::BTreeMap;
+
+use crate::model::commands::{Command, CommandOrigin};
+use crate::model::lab::messages::Effect;
+use crate::model::lessons::playing::LessonRunner;
+use crate::model::lessons::script::{ExpectedRole, Mistake, MistakeKind, Step, StepProgress};
+use crate::model::{Model, Node, NodeName};
+
+impl LessonRunner<'_> {
+    /// Called whenever the lesson has to wait.
+    pub(super) fn track_mistakes(&mut self) {
+        if !self.script().is_interactive() || !self.script().by_effect {
+            return;
+        }
+        if self.script().mistake.is_some() {
+            self.forget_undone_mistake();
+            return self.count_lost_writes();
+        }
+        if !self.is_only_learner_acting() {
+            self.script_mut().expected_roles = None;
+            return;
+        }
+
+        if self.script().expected_roles.is_none() {
+            let roles = self.running_roles();
+            self.script_mut().expected_roles = Some(roles);
+        } else if let Some(kind) = self.find_unplanned_change() {
+            self.record_mistake(kind);
+        }
+    }
+
+    pub(super) fn record_mistake(&mut self, kind: MistakeKind) {
+        let mistake = Mistake { kind, step_began: self.step_started_at(), at: self.now(), counted_at: None };
+        self.script_mut().mistake = Some(mistake);
+    }
+
+    /// Whether the lesson waits for the learner, and nothing but the learner can change a server's state or role.
+    fn is_only_learner_acting(&self) -> bool {
+        let waits = matches!(
+            self.script().progress,
+            StepProgress::Reading(_) | StepProgress::Asking(_) | StepProgress::AwaitingLearner(_)
+        );
+        waits && self.lab.groups.iter().all(|group| group.detector.auto.is_none())
+    }
+
+    fn running_roles(&self) -> BTreeMap<NodeName, ExpectedRole> {
+        let role = |node: &Node| if node.is_standby() { ExpectedRole::Standby } else { ExpectedRole::Primary };
+        self.nodes().filter(|node| node.is_responding()).map(|node| (node.name.clone(), role(node))).collect()
+    }
+
+    fn find_unplanned_change(&self) -> Option<MistakeKind> {
+        let script = self.script();
+        if !script.learner_acted && script.learner.shells == 0 {
+            return None;
+        }
+        let expected = script.expected_roles.as_ref()?;
+        self.nodes().find_map(|node| {
+            let role = *expected.get(&node.name)?;
+            let is_promoted = role == ExpectedRole::Standby && node.is_primary_now();
+            if !(is_promoted || node.is_down()) || self.is_planned(&node.name) || self.only_texts_remain() {
+                return None;
+            }
+            let name = node.name.clone();
+            Some(if is_promoted { MistakeKind::Promoted(name) } else { MistakeKind::Stopped(name) })
+        })
+    }
+
+    /// Whether the learner's turn may stop or promote this node.
+    fn is_planned(&self, node: &NodeName) -> bool {
+        let changes_node = |command: &Command| match command.shell_line() {
+            Some(line) => {
+                line.node == *node && ["stop", "restart", "promote"].iter().any(|word| line.script.contains(word))
+            }
+            None => {
+                let promotes = command.sql().is_some_and(|sql| sql.node == *node && sql.text.contains("promote"));
+                let facts = command.facts();
+                let fences = facts.keeps_running_primary && facts.names.contains(node);
+                promotes || fences || facts.effect_on(node).is_some() || command.promoted_standby() == Some(node)
+            }
+        };
+        self.script().is_learners_turn() && self.current_step().commands().iter().any(changes_node)
+    }
+
+    /// The closing texts of a lesson say nothing about the cluster.
+    fn only_texts_remain(&self) -> bool {
+        let is_general = |step: &Step| step.kind_name() == "say" && step.highlights.is_empty() && step.show.is_empty();
+        self.script().steps[self.script().at..].iter().all(is_general)
+    }
+
+    fn forget_undone_mistake(&mut self) {
+        let Some(mistake) = &self.script().mistake else { return };
+        let Some(node) = self.nodes().find(|node| Some(&node.name) == mistake.node()) else { return };
+        let is_undone = match mistake.kind {
+            MistakeKind::Stopped(_) => node.is_responding(),
+            MistakeKind::Promoted(_) => node.is_responding() && node.is_standby(),
+            MistakeKind::Forbidden(_) => false,
+        };
+        if is_undone {
+            self.script_mut().mistake = None;
+        }
+    }
+
+    /// After a promotion, or with two primaries, only reading the nodes shows what a mistake has cost.
+    fn count_lost_writes(&mut self) {
+        let Some(mistake) = self.script().mistake.as_ref().filter(|mistake| mistake.counted_at.is_none()) else {
+            return;
+        };
+        let may_have_lost_writes = |model: Model| {
+            let has_promoted = model.timelines.last().is_some_and(|timeline| timeline.at > mistake.step_began);
+            let is_settled = model.seen_promotion.is_none() && model.primary_node().is_some_and(Node::is_responding);
+            is_settled && (has_promoted || model.split_brain_primaries().is_some())
+        };
+        let is_learner_busy = self.lab.shared.ops.values().any(|op| op.origin == CommandOrigin::User);
+        if !is_learner_busy && self.lab.iter().any(may_have_lost_writes) {
+            let now = self.now();
+            if let Some(mistake) = &mut self.script_mut().mistake {
+                mistake.counted_at = Some(now);
+            }
+            self.effects.push(Effect::Verify);
+        }
+    }
+}

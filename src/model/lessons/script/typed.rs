@@ -1,0 +1,107 @@
+//! What the current step lets the learner type in a shell, and what the lab's own typing has printed.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::commands::{ByHand, Command, ShellLine};
+use crate::model::lessons::script::{Script, Step, StepKind};
+use crate::model::{Model, NodeName};
+
+/// A line of `sh` that a step has run, and the end of its output.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TranscriptEntry {
+    pub step: usize,
+    pub node: NodeName,
+    pub script: String,
+    pub output: String,
+}
+
+impl Script {
+    /// The lab command of the learner's turn as real commands, if typing them completes the turn.
+    pub fn turn_by_hand(&self, model: Model) -> Option<ByHand> {
+        let command = self.expected_command()?;
+        let is_recognised = command.has_observable_effect() || self.current_step()?.has_target_state();
+        if self.by_effect && is_recognised { command.by_hand(model) } else { None }
+    }
+
+    /// What to type in a shell for the learner's turn; empty if it is not their turn, or if it can't be done there.
+    pub fn lines_to_type(&self, model: Model) -> Vec<ShellLine> {
+        if !self.is_learners_turn() {
+            return Vec::new();
+        }
+        match self.turn_by_hand(model) {
+            Some(by_hand) => by_hand.lines,
+            None => {
+                self.current_step().iter().flat_map(|step| step.commands()).filter_map(Command::shell_line).collect()
+            }
+        }
+    }
+
+    /// The nodes whose shells the learner needs now, in order: for their turn, for the commands in the text, or for their task.
+    pub fn shells_of_step(&self, model: Model) -> Vec<NodeName> {
+        let mut lines = self.lines_to_type(model);
+        if lines.is_empty() {
+            lines = self.lines_in_text();
+        }
+
+        let mut nodes = Vec::new();
+        for line in lines {
+            if !nodes.contains(&line.node) {
+                nodes.push(line.node);
+            }
+        }
+        nodes
+    }
+
+    /// Why a server that the learner has started in this step isn't running, by its log.
+    pub fn describe_failed_start(&self, model: Model) -> Option<String> {
+        let since = self.progress.started_at()?;
+        let nodes = self.shells_of_step(model);
+        nodes.iter().filter_map(|name| model.node(name)).filter(|node| !node.is_responding()).find_map(|node| {
+            let recent = node.logs.iter().rev().take_while(|entry| entry.at >= since).map(|entry| &entry.line);
+            let mut since_last_stop = recent.take_while(|line| !line.text.ends_with("shutdown request"));
+            let fatal = since_last_stop.find(|line| line.is_fatal() && !line.text.starts_with("terminating "))?;
+            Some(format!("the log of {} says: {}", node.name, fatal.text))
+        })
+    }
+
+    /// The commands in the text on the screen. A task has those of its last hint, or else of its solution if it must be typed.
+    fn lines_in_text(&self) -> Vec<ShellLine> {
+        let Some(at) = self.displayed_text_index() else { return Vec::new() };
+        let step = &self.steps[at];
+        if let StepKind::Say(text) | StepKind::Observe(text) = &step.kind {
+            // A recipe is for the learner's own servers.
+            return if step.is_recipe() { Vec::new() } else { ShellLine::all_in(text) };
+        }
+        if !self.has_open_task() {
+            return Vec::new();
+        }
+
+        let (hints, solution) = self.hints_and_solution(at);
+        let hinted = hints.iter().take(self.hints).next_back().map(|hint| ShellLine::all_in(hint)).unwrap_or_default();
+        if hinted.is_empty() && self.current_step().is_some_and(|goal| goal.shell_only) {
+            return solution.iter().flat_map(Step::commands).filter_map(Command::shell_line).collect();
+        }
+        hinted
+    }
+
+    /// Records what a command of the current step has printed, if the step is one for the learner to type.
+    pub(in crate::model) fn record_output(&mut self, ShellLine { node, script }: ShellLine, output: &str) {
+        if self.current_step().is_some_and(|step| step.by_learner || step.is_solution) {
+            let step = self.at;
+            self.transcript.retain(|entry| entry.step < step || (entry.step == step && entry.script != script));
+            self.transcript.push(TranscriptEntry { step, node, script, output: output.to_owned() });
+        }
+    }
+
+    /// The transcript that belongs to a text: of the turn that it announces, and of the solution or the question's turn before it.
+    pub fn transcript_of_text(&self, text_step: usize) -> impl Iterator<Item = &TranscriptEntry> {
+        let text_of = move |entry: &TranscriptEntry| {
+            let before = self.steps.get(..entry.step)?.iter().rposition(Step::is_text);
+            match before.map(|at| &self.steps[at].kind) {
+                Some(StepKind::Say(_) | StepKind::Observe(_)) => before,
+                _ => (entry.step..self.steps.len()).find(|at| self.steps[*at].is_text()),
+            }
+        };
+        self.transcript.iter().filter(move |entry| text_of(entry) == Some(text_step))
+    }
+}

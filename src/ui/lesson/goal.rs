@@ -1,0 +1,34 @@
+//! The live goal of a task, or of a turn that is typed in a shell.
+
+use crate::model::Model;
+use crate::model::lessons::script::Script;
+use crate::ui::view::View;
+
+/// The parts of the goal, each with whether it is reached. Empty if the learner has no goal now.
+pub(super) fn parts(script: &Script, model: Model, view: &View) -> Vec<(bool, String)> {
+    let has_begun = script.learner_acted || script.learner.shells > 0 || view.focused_shell().is_some();
+    let is_in_turn = script.is_learners_turn() && has_begun && !script.goal.is_already_reached;
+    if !(script.has_open_task() || is_in_turn) {
+        return Vec::new();
+    }
+    if let Some(feedback) = &script.goal.feedback {
+        let sentences = [Some(feedback.clone()), script.describe_failed_start(model)];
+        return sentences.into_iter().flatten().map(|sentence| (false, sentence)).collect();
+    }
+
+    if is_in_turn {
+        // The instructions for a key say enough.
+        if view.focused_shell().is_none() || script.lines_to_type(model).is_empty() {
+            return Vec::new();
+        }
+        if let Some(by_hand) = script.turn_by_hand(model) {
+            return vec![(false, format!("waiting until {}", by_hand.effect))];
+        }
+    }
+
+    let queries = script.current_goal_queries().map(|(query, read)| (query.is_met(read), query.describe(read)));
+    let conditions = script.current_goal_conditions().iter().enumerate();
+    let conditions =
+        conditions.map(|(n, condition)| (script.met.get(n) == Some(&true), view.describe_goal(condition, model)));
+    queries.chain(conditions).collect()
+}

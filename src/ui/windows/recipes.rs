@@ -1,0 +1,62 @@
+//! The recipes that a lesson's last text only names, one at a time.
+
+use ratatui::buffer::Buffer;
+
+use crate::keys::Key;
+use crate::model::Model;
+use crate::scenario::recipes::{Recipe, related_recipes};
+use crate::ui::bindings::actions::running_lesson;
+use crate::ui::markdown;
+use crate::ui::view::{KeyResult, View, Window, WindowOutcome};
+use crate::ui::widgets::{self, draw_window_frame};
+use crate::ui::windows::cursor::{scroll_from_top, wrapped_index};
+
+/// Columns and lines of the window: every shipped recipe fits.
+const SIZE: (u16, u16) = (80, 21);
+
+#[derive(Debug)]
+pub struct RecipesWindow {
+    /// Never empty.
+    recipes: Vec<&'static Recipe>,
+    shown: usize,
+    /// First line shown.
+    scroll: usize,
+}
+
+impl RecipesWindow {
+    pub(in crate::ui) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
+        let recipes: Vec<&Recipe> = related_recipes(running_lesson(model)?).collect();
+        if recipes.is_empty() {
+            return Err("this text names no recipes; a lesson's last text does".to_owned());
+        }
+        Ok(Box::new(Self { recipes, shown: 0, scroll: 0 }))
+    }
+
+    fn turn_page(&mut self, by: isize) {
+        self.shown = wrapped_index(self.shown, by, self.recipes.len());
+        self.scroll = 0;
+    }
+}
+
+impl Window for RecipesWindow {
+    fn name(&self) -> &'static str {
+        "the recipes"
+    }
+
+    fn draw(&self, buf: &mut Buffer, _: Model, view: &View) {
+        let title = format!("On your own server ({} of {})", self.shown + 1, self.recipes.len());
+        let foot = "←→ other recipes   Esc closes   HOST$ is a shell, HOST=# is psql";
+        let inner = draw_window_frame(buf, SIZE, &title, foot, &view.theme);
+        let lines = markdown::render(&self.recipes[self.shown].markdown_with_title(), inner.width.into(), &view.theme);
+        widgets::draw_scrolled_text(buf, inner, lines, self.scroll);
+    }
+
+    fn key(&mut self, key: Key, _: Model, _: &mut View) -> WindowOutcome {
+        match key {
+            Key::Right | Key::Tab | Key::Char(' ') => self.turn_page(1),
+            Key::Left | Key::BackTab => self.turn_page(-1),
+            _ => scroll_from_top(&mut self.scroll, key),
+        }
+        WindowOutcome::Stay(None)
+    }
+}

@@ -1,0 +1,128 @@
+//! In a lesson: keys that the step didn't ask for, commands that are typed outside the shell, and what the shell and windows may cover.
+
+use replab::keys::{Intent, Key};
+use replab::model::Lab;
+use replab::model::lessons::script::{Step, StepProgress};
+use replab::scenario;
+use replab::ui::shell::ShellScreen;
+use replab::ui::view::View;
+
+use super::{flatten, picture, press, view};
+use crate::support::models::{self, name};
+use crate::support::screen::reads;
+
+const SMALL: (u16, u16) = (80, 24);
+
+const COMMON_COMMANDS: &[&str] = &[
+    "pg_dump -t orders | psql -h p",
+    "pg_ctl restart -l ~/log",
+    "pg_ctl promote",
+    "pg_basebackup -D $PGDATA -R",
+    "psql -c \"SELECT pg_promote()\"",
+    "echo 'host all all all trust' >> $PGDATA/pg_hba.conf",
+    "cat postgresql.conf",
+    "cd $PGDATA",
+    "cp -a b1 data",
+    "exit",
+    "grep streaming ~/log",
+    "kill 1234",
+    "ls",
+    "mkdir wal",
+    "rm -r $PGDATA",
+    "tail ~/log",
+    "touch standby.signal",
+    "vi pg_hba.conf",
+    "SELECT * FROM pg_stat_replication;",
+    "select 1;",
+    "ALTER SYSTEM SET wal_keep_size = 0;",
+    "CREATE ROLE replicator;",
+    "DROP TABLE orders;",
+    "\\dt",
+];
+
+/// A healthy cluster under a lesson that is at the first step of this kind.
+fn at_step(lesson: &str, is_wanted: impl Fn(&Step) -> bool) -> Lab {
+    let script = scenario::load(lesson).unwrap().script;
+    let at = script.steps.iter().position(is_wanted).unwrap();
+    let mut lab = models::loaded();
+    lab.shared.script = reads(&script, at).shared.script;
+    if script.steps[at].by_learner {
+        lab.shared.script.as_mut().unwrap().progress = StepProgress::AwaitingLearner(lab.shared.now);
+    }
+    lab
+}
+
+fn at_turn(lesson: &str, command: &str) -> Lab {
+    at_step(lesson, |step| step.by_learner && step.commands()[0].to_string().contains(command))
+}
+
+fn changes_something(intent: &Intent) -> bool {
+    matches!(intent, Intent::Command(command) if !command.facts().read_only) || matches!(intent, Intent::Quit(_))
+}
+
+#[test]
+fn a_command_that_is_typed_outside_the_shell_changes_nothing() {
+    for lab in [at_step("35", Step::is_text), at_turn("02", "CREATE ROLE"), at_turn("35", "pg_dump")] {
+        for (command, ms_per_key) in COMMON_COMMANDS.iter().flat_map(|command| [(command, 60), (command, 600)]) {
+            let mut view = View { node: Some(name("s2")), ..view() };
+            for (n, key) in (1..).zip(command.chars().map(Key::Char).chain([Key::Enter])) {
+                view.key_pressed_at_ms = Some(n * ms_per_key);
+                let intents = press(&mut view, &lab, key);
+                assert!(!intents.iter().any(changes_something), "{command}, key {n}: {intents:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_key_needs_a_confirmation_unless_the_step_asks_for_it() {
+    let lab = at_turn("08", "stop s1");
+    let selecting = |node| View { node: Some(name(node)), ..view() };
+    assert!(press(&mut selecting("s1"), &lab, Key::Char('o')).iter().any(changes_something));
+
+    let mut view = selecting("s2");
+    assert_eq!(press(&mut view, &lab, Key::Char('o')), []);
+    assert!(flatten(&picture(&lab, &view, SMALL)).contains("The lesson asks for stop s1, not for this."));
+    assert_eq!(press(&mut view, &lab, Key::Char('y')), []);
+    assert_eq!(press(&mut view, &lab, Key::Enter), [Intent::Command("stop s2".parse().unwrap())]);
+
+    let sandbox = models::loaded();
+    assert!(press(&mut selecting("s2"), &sandbox, Key::Char('o')).iter().any(changes_something));
+}
+
+#[test]
+fn the_key_line_has_the_keys_of_the_step() {
+    let keys = |lab: &Lab| picture(lab, &view(), SMALL).lines().last().unwrap().to_owned();
+    let reading = keys(&at_step("08", Step::is_text));
+    let turn = keys(&at_turn("08", "stop s1"));
+    assert!(reading.contains("$ shell") && !reading.contains("kill") && !reading.contains("stop"), "{reading}");
+    assert!(turn.contains("$ shell") && turn.contains("o stop") && !turn.contains("kill"), "{turn}");
+}
+
+#[test]
+fn an_idle_shell_gives_way_to_what_the_text_points_at() {
+    let mut view = View { size: SMALL, ..view() };
+    let mut shell = ShellScreen::new(name("s1"));
+    shell.process_output(b"s1$ ");
+    view.shell.screens.push(shell);
+    view.enter_shell(name("s1"));
+    view.leave_shell();
+
+    let pointing = picture(
+        &at_step("06", |step| step.is_text() && format!("{:?}", step.highlights).contains("Lag")),
+        &view,
+        SMALL,
+    );
+    assert!(pointing.contains("look here") && !pointing.contains("Shell on"), "{pointing}");
+    let other = picture(&at_step("02", Step::is_text), &view, SMALL);
+    assert!(other.contains("Shell on s1"), "{other}");
+}
+
+#[test]
+fn the_sql_window_leaves_the_statement_visible() {
+    let lab = at_turn("01", "SELECT words");
+    let mut view = View { size: SMALL, ..view() };
+    press(&mut view, &lab, Key::Char('i'));
+    let drawn = picture(&lab, &view, SMALL);
+    assert!(!view.windows.is_empty() && flatten(&drawn).contains("SELECT words FROM greeting"), "{drawn}");
+}
