@@ -96,7 +96,7 @@ pub async fn add_initdb_node(op: &Operation<impl Runtime>, name: &NodeName) -> A
 async fn create_initdb_node(op: &Operation<impl Runtime>, name: &NodeName) -> Result<()> {
     let lab = &op.lab;
     lab.show_node_activity(name, "initdb").await;
-    lab.runtime.create(name, DataOrigin::Empty, &[conf::superuser_password_file(&lab.passwords)]).await?;
+    lab.runtime.create(name, DataOrigin::Empty, &[conf::superuser_password_file(&lab.passwords)?]).await?;
     standby::run_postgres_program(op, name, &conf::initdb_job(&lab.key)).await?;
     // Its segments have the same names as the cluster's.
     let settings = archive::without_archiving(lab.settings());

@@ -390,9 +390,10 @@ pub fn initdb_job(key: &TemplateKey) -> NodeJob {
     NodeJob { silent: true, ..initdb }
 }
 
-/// The password that [`initdb_job`] gives its superuser.
-pub fn superuser_password_file(passwords: &Passwords) -> NodeFile {
-    private_dir_file(SUPERUSER_FILE, format!("{}\n", passwords.control.reveal()))
+/// The password that [`initdb_job`] gives its superuser, as a verifier. With the 4,096 rounds that `initdb` would choose, a log-in can
+/// time out on a busy machine. Fails if the system has no random bytes.
+pub fn superuser_password_file(passwords: &Passwords) -> std::io::Result<NodeFile> {
+    Ok(private_dir_file(SUPERUSER_FILE, format!("{}\n", passwords.control.scram_verifier()?)))
 }
 
 /// The files of a server that [`initdb_job`] created. It has no role but the control role, and no lab tables.

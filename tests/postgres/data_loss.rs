@@ -320,7 +320,7 @@ async fn reinitialised_data_directory_ends_the_run() {
     harness.command("stop p").await;
     let (lab, p) = (harness.session.context.clone(), name("p"));
     harness.empty_data("p").await;
-    lab.runtime.write_files(&p, &[conf::superuser_password_file(&lab.passwords)]).await.unwrap();
+    lab.runtime.write_files(&p, &[conf::superuser_password_file(&lab.passwords).unwrap()]).await.unwrap();
     let made = lab.runtime.run(&p, &conf::initdb_job(&lab.key)).await.unwrap();
     assert_eq!(made.code, Some(0), "{}", made.output);
     lab.runtime.write_files(&p, &conf::files_after_initdb(&p, &lab.passwords, &[], &[])).await.unwrap();

@@ -187,7 +187,7 @@ async fn base_backup_and_rewind_and_a_fresh_server() {
     wait_for("the row", async || (p.psql("select seq from replab.writes") == "2").then_some(())).await;
     let key = &lab.key;
     let fresh = conf::files_after_initdb(&"x".parse().unwrap(), &lab.passwords, &[], &[]);
-    lab.fill("x", &conf::initdb_job(key), &[conf::superuser_password_file(&lab.passwords)], &fresh);
+    lab.fill("x", &conf::initdb_job(key), &[conf::superuser_password_file(&lab.passwords).unwrap()], &fresh);
     let x = lab.launch("x");
     x.control.wait_until_ready(START).await.unwrap();
     let sample = x.control.sample().await.unwrap();
