@@ -121,6 +121,27 @@ fn page_hides_a_solution_until_asked_and_slows_quick_events_down() {
 
 #[test]
 #[ignore = "long: the extended suite runs it"]
+fn transcripts_and_recipes_fit_a_phone() {
+    let env = TestEnv::prepared(Backend::Process);
+    let recording =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recordings/35-replication-is-not-a-backup.replab");
+    run(&env, &["export", recording.to_str().unwrap(), "--page", "35.html"]);
+    let mut browser = Browser::start((390, 844));
+    browser.open(&url(&env, "35.html"));
+    browser.until(PLAYS);
+    let mut seen = String::new();
+    for _ in 1..browser.eval("document.querySelectorAll('article').length").as_u64().unwrap() {
+        browser.click("#next");
+        browser.until(FITS);
+        seen += browser.eval(&format!("{TEXT}.innerText")).as_str().unwrap();
+    }
+    browser.screenshot("recipe-390");
+    assert!(seen.contains("s2$ pg_dump -t shop_orders") && seen.contains("COPY 2"), "{seen}");
+    assert_eq!(browser.eval(&format!("{TEXT}.querySelector('a').hostname")), "www.postgresql.org");
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
 fn report_page_shows_verdict_with_steps_collapsed() {
     let env = TestEnv::prepared(Backend::Process);
     run(&env, &["replay", "07", "--headless", "--report", "07.html"]);

@@ -4,6 +4,7 @@ mod by_hand;
 mod exit;
 mod homework;
 mod jobs;
+mod learner;
 mod leftovers;
 mod lessons;
 mod shell_pane;

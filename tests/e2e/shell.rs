@@ -7,6 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
+use replab::model::commands::ShellLine;
 use rustix::process::Signal;
 
 use crate::support::background::BackgroundLab;
@@ -42,6 +43,8 @@ on_both_runtimes! {
     subscription_by_hand_goes_through_the_link;
     #[ignore = "long: the extended suite runs it"]
     clean_removes_servers_started_by_hand;
+    #[ignore = "long: the extended suite runs it"]
+    commands_in_the_manual_work;
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -136,7 +139,8 @@ fn lock_files_with_a_reused_process_id_do_not_block_a_start(env: &TestEnv) {
     const REUSE_ID: &str = r"sleep 600 >/dev/null 2>&1 & echo $! >~/other
         for lock in $PGDATA/postmaster.pid ${PGHOST}/.s.PGSQL.$PGPORT.lock; do printf '%s\n' $! $PGDATA >$lock; done";
     let _lab = BackgroundLab::start(env, &["--standbys", "1"]);
-    let rewind = r#"pg_rewind -D $PGDATA --source-server "host=$P_HOST port=$P_PORT"; pg_ctl start"#;
+    let rewind =
+        r#"rm $PGDATA/standby.signal; pg_rewind -D $PGDATA --source-server "host=$P_HOST port=$P_PORT"; pg_ctl start"#;
     for start in ["pg_ctl start", "pg_ctl restart", "postgres >/dev/null 2>&1 &", rewind] {
         order(env, "kill s1");
         let lock_is_kept = "until pg_isready -q; do sleep 0.1; done; pg_ctl status; kill $(cat ~/other)";
@@ -250,6 +254,8 @@ fn standby_failover_and_rewind_by_hand(env: &TestEnv) {
 fn subscription_by_hand_goes_through_the_link(env: &TestEnv) {
     let _lab = BackgroundLab::start(env, &["--standbys", "1"]);
     order(env, "add x fresh");
+    let verifier = sh(env, "x", "psql -Atc 'SELECT rolpassword FROM pg_authid WHERE rolsuper'");
+    assert!(verifier.starts_with("SCRAM-SHA-256$1:"), "a log-in must be cheap");
     sh(env, "p", "psql -c 'CREATE TABLE t AS SELECT 1 AS n' -c 'CREATE PUBLICATION t FOR TABLE t'");
     let subscribe = "CREATE SUBSCRIPTION t CONNECTION 'host=$P_HOST port=$P_PORT dbname=lab user=replab' PUBLICATION t";
     sh(env, "x", &format!(r#"psql -c 'CREATE TABLE t (n int)' -c "{subscribe}""#));
@@ -268,6 +274,36 @@ fn subscription_by_hand_goes_through_the_link(env: &TestEnv) {
     until_answer(env, "s1", "SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'", "p");
 }
 
+/// Runs the `console` blocks between this heading and the next: the lab's commands, then those for shells. Returns what they print.
+fn type_section(env: &TestEnv, page: &str, heading: &str) -> String {
+    let section = page.split_once(heading).unwrap().1.split("\n#").next().unwrap();
+    let mut printed = String::new();
+    for block in section.split("```console").skip(1).map(|rest| rest.split("```").next().unwrap()) {
+        printed.extend(block.lines().filter_map(|line| line.strip_prefix(':')).map(|command| order(env, command)));
+        let lines = ShellLine::all_in(&format!("```{block}```"));
+        printed.extend(lines.iter().map(|line| sh(env, line.node.as_str(), &line.script)));
+    }
+    printed
+}
+
+fn commands_in_the_manual_work(env: &TestEnv) {
+    const STREAMING: &str = "SELECT string_agg(application_name, ' ' ORDER BY application_name) FROM pg_stat_replication WHERE state = 'streaming'";
+    let shell = include_str!("../../docs/shell.md");
+    let archive = include_str!("../../docs/archive.md");
+    let mut lab = BackgroundLab::start(env, &["--standbys", "1"]);
+    type_section(env, shell, "### A standby");
+    until_answer(env, "p", STREAMING, "s1 s2");
+    type_section(env, shell, "### A subscription");
+    until_answer(env, "x", "SELECT note FROM notes", "hello");
+    type_section(env, shell, "### A failover and a rewind");
+    until_answer(env, "s1", STREAMING, "p s2");
+    lab.terminate(Signal::TERM);
+
+    let _lab = BackgroundLab::start(env, &["--archive"]);
+    let printed = type_section(env, archive, "## Backups and restores");
+    assert!(printed.contains("r answers: 1") && printed.contains("; rels:"), "{printed}");
+}
+
 fn clean_removes_servers_started_by_hand(env: &TestEnv) {
     let mut lab = BackgroundLab::start(env, &["--standbys", "1"]);
     sh(env, "s1", "pg_ctl restart");
@@ -278,6 +314,19 @@ fn clean_removes_servers_started_by_hand(env: &TestEnv) {
     assert!(!env.leftovers(&lab.lab).is_empty());
     succeeded("clean", &env.replab(&["clean", &lab.lab]).output().unwrap());
     env.assert_gone(&BTreeSet::from([lab.lab.clone()]));
+}
+
+/// The lab checks the files as a superuser, and a stranger's lesson may have left this function.
+#[test]
+fn check_of_the_configuration_calls_no_function_of_a_lesson() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let _lab = BackgroundLab::start(&env, &["--standbys", "0"]);
+    order(
+        &env,
+        "sql p CREATE FUNCTION public.unnest(text[]) RETURNS SETOF text LANGUAGE sql AS 'SELECT (1 / 0)::text'",
+    );
+    let query = replab::pg::sql::files::FIRST_PROBLEM.replace('\n', " ");
+    assert!(order(&env, &format!("sql p {query}")).contains("p answers: NULL"));
 }
 
 #[test]

@@ -49,6 +49,10 @@ const TOUCHES: &[(&str, &[&str])] = &[
     ("src/ui", &["test/e2e::pty"]),
     ("src/keys", &["test/e2e::pty"]),
     ("src/scenario", &["lesson/docker-18/", "test/e2e::cases"]),
+    ("assets/recipes", &["test/recipes::"]),
+    ("tests/recipes", &["test/recipes::"]),
+    ("docs/shell.md", &["commands_in_the_manual"]),
+    ("docs/archive.md", &["commands_in_the_manual"]),
     ("tests/cases", &["test/e2e::cases"]),
     ("tests/postgres/matrix", &["matrix/"]),
     ("tests/postgres/oracle", &["oracle/", "test/mismatches::", "test/by_hand::"]),
@@ -80,7 +84,7 @@ fn touched(file: &str) -> Vec<String> {
     let path = Path::new(file);
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
     if file.starts_with("scenarios/") {
-        return vec![format!("/{stem}")];
+        return vec![format!("/{stem}"), format!("::lesson_{stem:.2}::")];
     }
     // A test file selects its own tests.
     let own_tests = path.parent().and_then(|dir| match dir.to_str()? {

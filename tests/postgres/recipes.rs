@@ -1,12 +1,14 @@
-//! The recipes of "On your own server", typed as they are shown into plain servers that replab didn't make. `tests/recipes` has the stories.
+//! The recipes of "On your own server", read from a screen of 80x24 and typed into plain servers that replab didn't make. `tests/recipes` has the stories.
 
 use std::fmt::Write as _;
 use std::process::{Command, Stdio};
 
-use replab::scenario::recipes::SHIPPED_RECIPES;
+use replab::scenario;
+use replab::scenario::recipes::{Recipe, SHIPPED_RECIPES};
 
 use crate::support::env::Backend;
 use crate::support::pgserver::{self, free_port};
+use crate::support::screen::{lesson_lines, picture, reads, view};
 
 const SITE: &str = include_str!("../recipes/site.sh");
 const FAILOVER: &str = include_str!("../recipes/failover.sh");
@@ -19,11 +21,26 @@ const MISSING_WAL: &str = include_str!("../recipes/missing_wal.sh");
 const RESTORE: &str = include_str!("../recipes/restore.sh");
 const STORIES: &[&str] = &[FAILOVER, SUBSCRIPTION, COMMITS, STANDBYS, NEWER, ONE_WAY, MISSING_WAL, RESTORE];
 
+/// The commands and the query of a recipe, as a lesson shows them.
+fn read_from_screen(recipe: &Recipe) -> [String; 2] {
+    let lesson = format!("title = 'T'\nsummary = 'S'\nown_server = '{}'\n[[step]]\nsay = 'Hello'", recipe.name);
+    let screen = picture(&reads(&scenario::parse("recipe", &lesson).unwrap().script, 1), &view(), (80, 24));
+    let lines = lesson_lines(&screen);
+
+    let has_prompt = |line: &str| line.split_whitespace().next().is_some_and(|word| word.ends_with(['$', '#']));
+    let code: Vec<&str> =
+        lines.into_iter().skip_while(|line| !has_prompt(line)).take_while(|line| !line.contains("https:")).collect();
+    let margin = code[0].len() - code[0].trim_start().len();
+    let code: Vec<&str> = code.iter().filter(|line| !line.is_empty()).map(|line| &line[margin..]).collect();
+    let (commands, query) = code.split_at(code.len() - recipe.query.lines().count());
+    [commands.join("\n"), query.join("\n")]
+}
+
 /// Runs a story in this `sh`.
 fn tell(mut shell: Command, story: &str) {
     let (mut commands, mut queries) = (String::new(), String::new());
     for recipe in SHIPPED_RECIPES.iter() {
-        for (arms, code) in [(&mut commands, &recipe.commands), (&mut queries, &recipe.query)] {
+        for (arms, code) in [&mut commands, &mut queries].into_iter().zip(read_from_screen(recipe)) {
             let _ = writeln!(arms, "{}) cat <<'END'\n{code}\nEND\n;;", recipe.name);
         }
     }
@@ -100,7 +117,7 @@ fn all_recipes_work_in_docker_18() {
 fn each_recipe_is_followed_and_its_query_is_checked() {
     let lines: Vec<&str> = STORIES.iter().chain([&SITE]).flat_map(|story| story.lines()).map(str::trim).collect();
     for name in SHIPPED_RECIPES.iter().map(|recipe| &recipe.name) {
-        assert!(lines.contains(&format!("follow {name}").as_str()), "no story follows {name}");
+        assert!(lines.iter().any(|line| line.split(' ').take(2).eq(["follow", name])), "no story follows {name}");
         let asks = |line: &&str| line.starts_with(&format!("shows {name} ")) || line.contains(&format!("ask {name}"));
         assert!(lines.iter().any(asks), "no story checks the query of {name}");
     }

@@ -1,44 +1,42 @@
 # WAL that the archive doesn't have yet, and WAL that the primary no longer has.
-new_server p
-mkdir archive
-sql p "ALTER SYSTEM SET archive_mode = on"
-sql p "ALTER SYSTEM SET archive_command = 'cp %p $SITE/archive/%f.tmp && mv $SITE/archive/%f.tmp $SITE/archive/%f'"
-sql p 'CREATE TABLE orders (item text)'
+busy_server p
+follow archiving
 follow prepare-primary
-follow standby 's/--create-slot --slot=s1//'
+follow standby
 shows standby 's1|streaming|*'
 
 # Orders something, and prints the segment that has it.
-order() { sql p "INSERT INTO orders VALUES ('$1'); SELECT pg_walfile_name(pg_current_wal_insert_lsn())"; }
-segment=$(order tea)
+segment_of_order() { sql p "INSERT INTO orders (item) VALUES ('$1'); SELECT pg_walfile_name(pg_current_wal_insert_lsn())"; }
+segment=$(segment_of_order jam)
 [ ! -e "archive/$segment" ] || fail 'the current segment is in the archive'
 follow archive-timeout
 shows archive-timeout "$segment|00:00:*|0"
 gives p 'SHOW archive_timeout' 1min
 
-# s1 is away while p removes WAL.
+# s1 is away while p removes WAL, and loses its slot.
 sql p 'ALTER SYSTEM SET wal_keep_size = 0'
-on p pg_ctl reload >/dev/null
-on s1 pg_ctl stop >/dev/null
+sql p 'ALTER SYSTEM SET max_slot_wal_keep_size = 0'
+ctl p reload
+ctl s1 stop
 for item in milk rice salt; do
-    segment=$(order $item)
+    segment=$(segment_of_order $item)
     sql p 'SELECT pg_switch_wal()' >/dev/null
 done
 shows archive-timeout "$segment|*"
 sql p CHECKPOINT
-on s1 pg_ctl start -l "$SITE/s1/log" >/dev/null
-eventually '*has already been removed*' cat s1/log
+gives p 'SELECT wal_status FROM pg_replication_slots' lost
+ctl s1 start
+eventually '*could not * WAL stream*' cat s1/log
 follow fetch-from-archive
-grep -q 'requested WAL segment' said || fail 'the log names no segment'
+grep -q 'could not' said || fail 'the log has no error'
 shows fetch-from-archive 'streaming|*'
-gives s1 'SELECT count(*) FROM orders' 4
+has_orders s1 'tea jam milk rice salt'
 
 follow keep-wal
 shows keep-wal 's1|t|reserved'
 gives p 'SHOW wal_keep_size' 2GB
 
 follow receive-wal
-shows receive-wal '*pg_receivewal|*'
-segment=$(order streamed-at-once)
-shows receive-wal '*pg_receivewal|0*'
-eventually "*$segment*" grep -rl streamed-at-once s2/wal
+shows receive-wal '*pg_receivewal|sync*'
+order p streamed-at-once
+grep -rq streamed-at-once s2/wal || fail 'a commit has returned before it was in the files'

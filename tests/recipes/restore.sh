@@ -1,44 +1,41 @@
-# A WAL archive and a base backup: undo a DROP TABLE, test a restore, avoid a test's timeline, and archive from a standby.
-new_server p
-mkdir archive backups
-echo 'local replication all trust
-host postgres postgres 127.0.0.1/32 trust' >>p/data/pg_hba.conf
-sql p "CREATE TABLE orders (id serial PRIMARY KEY, item text); INSERT INTO orders (item) VALUES ('tea')"
-follow prepare-primary
+# A WAL archive and a base backup: undo a DROP TABLE and a DELETE, test a restore, avoid a test's timeline, and archive from a standby.
+busy_server p
+follow remote-access
 follow archiving
 shows archiving '00000001*|0'
 follow base-backup
 shows base-backup 'START WAL LOCATION: *START TIMELINE: 1'
 
 # Orders something on a host, and waits until the archive has it.
-order() {
+archive_order() {
     segment=$(sql "$1" "INSERT INTO orders (item) VALUES ('$2'); SELECT pg_walfile_name(pg_current_wal_insert_lsn())")
     sql "$1" 'SELECT pg_switch_wal()' >/dev/null
     eventually "archive/$segment" ls "archive/$segment"
 }
-has_orders() { gives "$1" 'SELECT item FROM orders ORDER BY id' "$2"; }
-empty_r() { on r pg_ctl stop -m immediate >/dev/null && rm -r r/data; }
+empty_r() { on r pg_ctl stop -D r/restore -m immediate >/dev/null && rm -r r/restore; }
 
 order p rice
-TARGET_TIME=$(sql p 'SELECT now()')
-xid=$(sql p 'DROP TABLE orders; SELECT pg_current_xact_id()')
+# The DROP has its lock before the target: pg_dump would wait for it on a paused server.
+dropped=$(sql p 'DROP TABLE orders; SELECT pg_current_xact_id(), clock_timestamp()')
+TARGET_TIME=${dropped#*|}
 follow find-drop
-shows find-drop "*tx: *$xid,*rels:"
+shows find-drop "*tx: *${dropped%|*},*rels:"
 follow point-in-time
-shows point-in-time paused
-sql r 'SELECT pg_wal_replay_resume()'
-has_orders r 'tea rice'
-follow copy-table '2,$d'
-shows copy-table '2|2'
-sql p 'DROP TABLE orders'
+ask point-in-time >said
+gives r 'SELECT pg_is_in_recovery()' f
 follow copy-table
-shows copy-table '2|2'
-sql p "DELETE FROM orders WHERE id = 1; SELECT setval('orders_id_seq', 98)" >/dev/null
+shows copy-table '[1-9]*|[1-9]*'
+has_orders p 'tea rice'
+! (follow copy-table) 2>/dev/null || fail 'a table that exists was copied'
+
+# The live sequence is far ahead of the restored one, and stays so.
+sql p "DELETE FROM orders WHERE id = 1; SELECT setval('orders_id_seq', 50000)" >/dev/null
 order p salt
-follow copy-table 1d
-shows copy-table '3|99'
-order p oil
-shows copy-table '4|100'
+follow copy-rows
+shows copy-rows '[1-9]*|5????'
+archive_order p oil
+has_orders p 'tea rice salt oil'
+! grep 'duplicate key' errors || fail 'the client got a key twice'
 
 empty_r
 follow test-restore
@@ -51,27 +48,28 @@ gives r 'SHOW archive_mode' off
 empty_r
 follow test-restore 's/archive_mode = off/archive_mode = on/'
 shows test-restore 'f|*'
-order r asdf
-order p jam
+archive_order r asdf
+archive_order p jam
 empty_r
 follow test-restore
 has_orders r 'tea rice salt oil asdf'
 empty_r
-follow test-restore '$d'
-shows recovery-timeline '1*no recovery target specified'
 follow recovery-timeline
-follow test-restore '$!d'
+grep -q 'no recovery target specified' said || fail 'the history was not shown'
+shows recovery-timeline 'f|2*'
 has_orders r 'tea rice salt oil jam'
 empty_r
 
-# s1 archives what p can't, and accepts what p has archived.
+# s1 archives what p can't, and p accepts what s1 has archived.
+follow prepare-primary
 follow standby
 follow archive-always
-follow archive-always '1d; s/s1/p/g'
+command=$(sql p 'SHOW archive_command')
 sql p "ALTER SYSTEM SET archive_command = 'false'"
-on p pg_ctl reload >/dev/null
+ctl p reload
 gives p 'SHOW archive_command' false
-order p milk
+archive_order p milk
 shows archive-always "$segment|*"
-follow archive-always '1d; s/s1/p/g'
+sql p "ALTER SYSTEM SET archive_command = '$command'"
+ctl p reload
 shows archiving "$segment|*"

@@ -1,8 +1,8 @@
 # Plain PostgreSQL servers, made by initdb and pg_ctl in a temporary directory, and a reader who types recipes into them.
 # tests/postgres/recipes.rs runs this with a story. It defines `commands_of NAME` and `query_of NAME`, which print a recipe as it is shown.
 # PORTS has four free ports. All hosts are on 127.0.0.1, so host names become ports. /archive and /backups move into the temporary directory.
-# pg_receivewal gets --no-loop, so that it ends with its server.
-# The example of a recovery target becomes TARGET_TIME. Nothing else in a recipe is changed.
+# pg_receivewal gets --no-loop, so that it ends with its server. The example of a recovery target becomes TARGET_TIME.
+# initdb gets the settings of a small test server, and no `host` lines. Nothing else in a recipe is changed.
 set -eu
 SITE=$(mktemp -d)
 cd "$SITE"
@@ -12,7 +12,9 @@ PORT_p=$1 PORT_s1=$2 PORT_s2=$3 PORT_app=$4 PORT_r=$4 PORT_a=$1 PORT_b=$2 PORT_a
 clean_up() {
     status=$?
     [ $status = 0 ] || tail -n 15 "$SITE"/*/log "$SITE/said" >&2 || :
-    for data in "$SITE"/*/data; do pg_ctl stop -D "$data" -m immediate >/dev/null 2>&1 || :; done
+    rm -f "$SITE/writing"
+    for data in "$SITE"/*/data "$SITE"/r/restore; do pg_ctl stop -D "$data" -m immediate >/dev/null 2>&1 || :; done
+    wait
     cd / && rm -rf "$SITE"
     exit $status
 }
@@ -25,27 +27,27 @@ fail() { echo "FAILED: $*" >&2; exit 1; }
 on() (
     eval "PGPORT=\$PORT_$1"
     mkdir -p "$SITE/$1"
-    export PGPORT HOME="$SITE/$1" PGDATA="$SITE/$1/data" PGPASSFILE="$SITE/$1/.pgpass" PGHOST="$SITE" PGUSER=postgres PGDATABASE=postgres
+    export PGPORT HOME="$SITE/$1" PGPASSFILE="$SITE/$1/.pgpass" PGHOST="$SITE" PGUSER=postgres PGDATABASE=postgres
     shift
     "$@"
 )
 sql() { on "$1" psql -XAtq -v ON_ERROR_STOP=1 -c "$2"; }
+ctl() { on "$1" pg_ctl -D "$SITE/$1/data" -l "$SITE/$1/log" "$2" >/dev/null; }
 
-# A new server. It is not on the network, and admits only local users, until a recipe changes that.
-new_server() {
-    on "$1" initdb --no-sync --wal-segsize=1 --locale=C -U postgres -A trust >/dev/null
-    echo 'local all all trust' >"$SITE/$1/data/pg_hba.conf"
-    printf '%s\n' "listen_addresses = ''" "unix_socket_directories = '$SITE'" 'fsync = off' 'shared_buffers = 8MB' \
-        'wal_retrieve_retry_interval = 100ms' 'wal_receiver_status_interval = 1s' >>"$SITE/$1/data/postgresql.conf"
-    on "$1" pg_ctl start -l "$SITE/$1/log" >/dev/null
-}
+cat >test-initdb <<END
+initdb "\$@" --no-sync --wal-segsize=1 --locale=C -U postgres --auth-local=trust >/dev/null
+grep ^local \$PGDATA/pg_hba.conf >~/hba && mv ~/hba \$PGDATA/pg_hba.conf
+printf '%s\n' "listen_addresses = ''" "unix_socket_directories = '$SITE'" 'fsync = off' 'shared_buffers = 8MB' \\
+    'wal_retrieve_retry_interval = 100ms' 'wal_receiver_status_interval = 1s' >>\$PGDATA/postgresql.conf
+END
 
 with_local_addresses() {
-    sed -e "s/listen_addresses = '\*'/listen_addresses = '127.0.0.1'/" \
+    sed -e "s/listen_addresses = '\*'/listen_addresses = '127.0.0.1'/" -e 's/PGPORT=5432/PGPORT=$PGPORT/' \
+        -e "s| initdb | sh $SITE/test-initdb |" \
         -e "s/host=p,s1,s2/host=127.0.0.1,127.0.0.1,127.0.0.1 port=$PORT_p,$PORT_s1,$PORT_s2/" \
-        -e "s/ --synchronous/& --no-loop/" -e "s/-h p$/-h 127.0.0.1 -p $PORT_p/" -e "s| /archive| $SITE/archive|g" -e "s| /backups| $SITE/backups|g" \
-        -e "s/2026-01-02 03:04:05+00/${TARGET_TIME:-&}/" \
-        -e "s/-h s1 /-h 127.0.0.1 -p $PORT_s1 /" \
+        -e "s/ --synchronous/& --no-loop/" -e "s| /archive| $SITE/archive|g" -e "s| /backups| $SITE/backups|g" \
+        -e "s/2026-01-02 03:04:05.678+00/${TARGET_TIME:-&}/" \
+        -e "s/-h p /-h 127.0.0.1 -p $PORT_p /" -e "s/-h s1 /-h 127.0.0.1 -p $PORT_s1 /" \
         -e "s/host=[pa] /host=127.0.0.1 port=$PORT_p /" \
         -e "s/host=s1 /host=127.0.0.1 port=$PORT_s1 /" -e "s/host=b /host=127.0.0.1 port=$PORT_b /"
 }
@@ -78,7 +80,7 @@ $line"
     }
 }
 
-# follow RECIPE [SED]: types its commands, perhaps for other hosts. Their output is in the file `said`.
+# follow RECIPE [SED]: types its commands, perhaps for other hosts or with a mistake. Their output is in the file `said`.
 follow() { commands_of "$1" | sed "${2:-}" | type_in >said 2>&1 || fail "a command of $1"; }
 ask() { query_of "$1" | type_in; }
 
@@ -94,10 +96,31 @@ eventually() {
 shows() { eventually "$2" ask "$1"; }
 gives() { eventually "$3" sql "$1" "$2"; }
 
-# The primary p with the standbys s1 and s2.
-three_servers() {
-    new_server p
-    sql p "CREATE TABLE orders (id serial PRIMARY KEY, item text); CREATE TABLE visits (page text); INSERT INTO orders VALUES (1, 'tea')"
+# A client that inserts orders of the item `busy` until stop_writer. Its errors are in the file `errors`.
+start_writer() {
+    touch writing
+    while [ -e writing ]; do
+        sql "$1" "INSERT INTO orders (item) VALUES ('busy')" 2>>errors || :
+        sleep 0.05
+    done &
+    writer=$!
+    gives "$1" "SELECT count(*) > 0 FROM orders WHERE item = 'busy'" t
+}
+stop_writer() { rm writing && wait $writer; }
+order() { sql "$1" "INSERT INTO orders (item) VALUES ('$2')"; }
+has_orders() { gives "$1" "SELECT item FROM orders WHERE item <> 'busy' ORDER BY id" "$2"; }
+all_orders='SELECT count(*), sum(id) FROM orders'
+has_same_orders() { gives "$2" "$all_orders" "$(sql "$1" "$all_orders")"; }
+
+# A server with an order of tea, and a client that keeps writing.
+busy_server() {
+    follow new-server "s/^p/$1/"
+    query_of new-server | sed "s/^p/$1/" | type_in >said
+    start_writer "$1"
+}
+
+# The standbys s1 and s2 of p.
+two_standbys() {
     follow prepare-primary
     shows prepare-primary '*{replication,all}|{replicator}|samenet'
     follow standby
@@ -106,20 +129,10 @@ three_servers() {
     shows standby '*s2|streaming|*'
 }
 
-# Lets the application in over the network.
-admit_clients() {
-    for host in p s1 s2; do
-        echo 'host postgres postgres 127.0.0.1/32 trust' >>"$SITE/$host/data/pg_hba.conf"
-        on $host pg_ctl reload >/dev/null
-    done
-    for port in $PORT_p $PORT_s1 $PORT_s2; do eventually 1 on app psql -XAt -h 127.0.0.1 -p "$port" -c 'SELECT 1'; done
-}
-
-# The publisher a with one order, and b without tables.
+# The publisher a, and b without tables.
 two_primaries() {
-    new_server a
-    new_server b
-    sql a "CREATE TABLE orders (id serial PRIMARY KEY, item text); INSERT INTO orders VALUES (1, 'tea')"
+    busy_server a
+    follow new-server 's/^p/b/; /CREATE TABLE/d'
     follow publication
     shows publication 'shop|orders'
 }

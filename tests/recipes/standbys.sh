@@ -1,18 +1,24 @@
 # Look after standbys, and switch over.
-three_servers
-admit_clients
+follow new-server
+shows new-server '1 *'
+start_writer p
+follow remote-access
+shows remote-access '* postgres *'
+two_standbys
 follow heartbeat
-gives s1 'SELECT count(*) FROM heartbeat' 1
+gives s1 "SELECT at > '$(sql p 'SELECT now()')' FROM heartbeat" t
 shows heartbeat '00:00:*'
 
-follow lag
-shows lag '*s1|0|[1-9]*'
+sql s1 'SELECT pg_wal_replay_pause()'
 gives s1 'SELECT pg_get_wal_replay_pause_state()' paused
 follow read-your-writes
 shows read-your-writes f
+follow lag
+grep -q '^s1|[0-9]*|[1-9]' said || fail 's1 has no lag'
+shows lag '00:0*'
 sql s1 'SELECT pg_wal_replay_resume()'
 shows read-your-writes t
-gives s1 "SELECT count(*) FROM visits WHERE page = '/mine'" 1
+has_orders s1 'tea mine'
 
 follow standby-queries
 shows standby-queries '*postgres|0|0*'
@@ -21,29 +27,29 @@ gives p "SELECT xmin IS NOT NULL FROM pg_replication_slots WHERE slot_name = 's1
 follow cascade
 shows cascade 's2|streaming'
 gives p 'SELECT application_name FROM pg_stat_replication' s1
-shows slots '*s2|f|reserved|*'
-follow slots
 gives p 'SELECT slot_name FROM pg_replication_slots' s1
-gives p 'SHOW max_slot_wal_keep_size' 10GB
 
-follow raise-limit '1,2s/s1/s2/; 3,$d'
+sql s2 'ALTER SYSTEM SET max_connections = 200'
+ctl s2 restart
 follow raise-limit
 shows raise-limit '200|not paused'
 shows standby 's1|streaming|*'
 
 follow connection-string
 shows connection-string '* f *'
-sql p "INSERT INTO orders VALUES (2, 'last on p')"
+order p 'last on p'
 follow switchover
 shows switchover '*p|streaming*'
+stop_writer
 # p is the first host of the list, and now a standby.
 shows connection-string '* f *'
-sql s1 "INSERT INTO orders VALUES (3, 'first on s1')"
-for host in p s2; do gives $host 'SELECT count(*) FROM orders' 3; done
+order s1 'first on s1'
+for host in p s2; do has_orders $host 'tea mine last on p first on s1'; done
+has_same_orders s1 p
 
 follow delayed-standby
 gives s2 'SHOW recovery_min_apply_delay' 1h
-sql s1 "INSERT INTO orders VALUES (4, 'late')"
-gives p 'SELECT count(*) FROM orders' 4
+order s1 late
+has_orders p '* late'
 shows delayed-standby '[1-9]*'
-gives s2 'SELECT count(*) FROM orders' 3
+has_orders s2 '* first on s1'

@@ -1,189 +1,353 @@
-//! The lessons that are done in a shell, played at 80x24 by typing into the pane exactly the commands that the screen shows.
+//! Every lesson with commands for a shell, played by typing them. In the core lessons and the shell exercises, a beginner makes mistakes first.
 
-use replab::model::commands::Command;
-use replab::model::lessons::script::{Step, StepKind};
+use super::learner::Act::{Command, Key, Retry, Sees, Shell, TypesOutside};
+use super::learner::{Act, Detour, play};
+use crate::support::env::Backend;
 
-use super::shell_pane::LEAVE;
-use super::{SMALL, leave};
-use crate::support::env::{Backend, TestEnv};
-use crate::support::terminal::Terminal;
+const TYPES_OUTSIDE_THE_SHELL: &[Act] = &[TypesOutside("pg_dump")];
+const STOPS_THE_PRIMARY: &[Act] =
+    &[Shell("p", "pg_ctl stop"), Sees("p is down, and the lesson didn't ask you to stop it"), Retry];
 
-struct Learner {
-    terminal: Terminal,
-    commands_typed: u32,
-}
+const FIRST_STEPS: &[Detour] = &[
+    ("trace", TYPES_OUTSIDE_THE_SHELL),
+    ("trace", &[Key("k"), Sees("The lesson asks for"), Key("\x1b")]),
+    ("trace", STOPS_THE_PRIMARY),
+    ("SELECT words", &[Command("sql p SELECT words FROM greeting"), Sees("went to p, but this step is for s1")]),
+];
 
-/// The lines of a text's code block.
-fn code_lines(text: &str) -> Vec<&str> {
-    text.split("```").nth(1).unwrap_or_default().lines().filter(|line| !line.is_empty()).collect()
-}
+const BY_HAND: &[Detour] = &[
+    (
+        "CREATE ROLE",
+        &[
+            Shell("s1", "psql -c 'CREATE ROLE replicator LOGIN REPLICATION'"),
+            Sees("this is s1's shell"),
+            Sees("the role is on s1, but s1 will log in to p"),
+            Shell("p", "psql -c 'CREATE ROLE replicator LOGIN'"),
+            Sees("the role replicator lacks REPLICATION"),
+            Shell("p", "psql -c 'DROP ROLE replicator'"),
+        ],
+    ),
+    (
+        "pg_hba.conf",
+        &[
+            Shell("p", "echo 'host replication replicator all scram-sha-256' >> pg_hba.conf; pg_ctl reload"),
+            Sees("the line went to ~/pg_hba.conf"),
+            Shell("p", "cp $PGDATA/pg_hba.conf saved; echo 'host replication replicator' >> $PGDATA/pg_hba.conf"),
+            Sees("of pg_hba.conf is wrong"),
+            Shell("p", "cp saved $PGDATA/pg_hba.conf"),
+        ],
+    ),
+    ("host=localhost", &[Shell("s1", "touch standby.signal"), Sees("has no primary_conninfo yet")]),
+    ("pg_ctl restart", &[Shell("s1", "pg_ctl reload"), Sees("it looks for standby.signal only when it starts")]),
+    (
+        "host=$P_HOST",
+        &[
+            Shell("s1", r#"echo 'primary_conninfo = '"'"'host=$P_HOST'"'" >> $PGDATA/postgresql.conf; pg_ctl reload"#),
+            Sees("expands variables only in double quotes"),
+        ],
+    ),
+    (
+        "names = ''",
+        &[
+            Shell("p", r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = ''""#),
+            Sees("postgresql.auto.conf has changed; not reloaded yet"),
+        ],
+    ),
+    ("pg_ctl stop", STOPS_THE_PRIMARY),
+    (
+        "pgpass",
+        &[
+            Shell("s1", "pg_basebackup -h $P_HOST -p $P_PORT -D copy -c fast"),
+            Sees("the copy is in ~/copy"),
+            Shell("s1", "rm -r copy"),
+        ],
+    ),
+];
 
-/// The commands in these lines, each with the node of its prompt.
-fn commands(lines: &[&str]) -> Vec<(String, String)> {
-    let split = |command: &[&str]| {
-        let (node, typed) = command[0].split_once("$ ").unwrap();
-        (node.to_owned(), [&[typed][..], &command[1..]].concat().join("\r"))
+const READ_REPLICAS: &[Detour] = &[
+    ("from standbys", TYPES_OUTSIDE_THE_SHELL),
+    (
+        "from standbys",
+        &[Shell("s1", "pg_ctl promote"), Sees("s1 is a primary now"), Sees("Two primaries accept writes"), Retry],
+    ),
+    ("from token", &[Shell("s2", "pg_ctl stop"), Sees("s2 is down, and the lesson didn't ask you"), Retry]),
+];
+
+const ASYNC_FAILOVER: &[Detour] = &[
+    ("promote s1", TYPES_OUTSIDE_THE_SHELL),
+    ("promote s1", &[Shell("s2", "psql -c 'SELECT 1'"), Sees("this is s2's shell")]),
+    ("promote s1", &[Shell("s2", "pg_ctl promote"), Sees("s2 is a primary now"), Sees("acknowledged write"), Retry]),
+];
+
+const SYNC_BLOCKS: &[Detour] = &[
+    (
+        "sync first 1",
+        &[
+            Shell("s1", "psql -c 'SELECT 1'"),
+            Sees("this is s1's shell"),
+            Shell("p", r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (s1)'""#),
+            Sees("postgresql.auto.conf has changed; not reloaded yet"),
+        ],
+    ),
+    ("stop s1", STOPS_THE_PRIMARY),
+];
+
+const SWITCHOVER: &[Detour] = &[
+    ("switchover", TYPES_OUTSIDE_THE_SHELL),
+    (
+        "switchover",
+        &[Shell("s2", "pg_ctl promote"), Sees("s2 is a primary now"), Sees("Two primaries accept writes"), Retry],
+    ),
+    ("kill s1", &[Shell("s2", "pg_ctl stop -m immediate"), Sees("s2 is down, and the lesson didn't ask you"), Retry]),
+];
+
+const DIVERGED: &[Detour] = &[
+    (
+        "follow s2",
+        &[
+            Shell("s1", "psql -c 'SELECT 1'"),
+            Sees("this is s1's shell"),
+            Shell("s2", r#"psql -c "ALTER SYSTEM SET primary_conninfo = 'host=$S1_HOST port=$S1_PORT'""#),
+            Sees("postgresql.auto.conf has changed; not reloaded yet"),
+        ],
+    ),
+    ("rejoin s2", &[Shell("s2", "pg_ctl start"), Sees("s2 doesn't start, because it is not rewound yet")]),
+];
+
+const FULL_DISK: &[Detour] = &[
+    ("stop s1", TYPES_OUTSIDE_THE_SHELL),
+    ("stop s1", STOPS_THE_PRIMARY),
+    ("CHECKPOINT", &[Command("sql s2 CHECKPOINT"), Sees("went to s2, but this step is for p")]),
+];
+
+const NOT_A_BACKUP: &[Detour] = &[
+    ("backup", &[Shell("p", "pg_basebackup -D b1 -c fast"), Sees("the backup is in ~/b1"), Shell("p", "rm -r b1")]),
+    (
+        "recovery_min_apply_delay",
+        &[
+            Shell("p", r#"psql -c "ALTER SYSTEM SET recovery_min_apply_delay = '1h'"; pg_ctl reload"#),
+            Sees("you have set the delay on p, but this step is for s2"),
+            Shell("p", "psql -c 'ALTER SYSTEM RESET recovery_min_apply_delay'; pg_ctl reload"),
+            Shell("s2", r#"psql -c "ALTER SYSTEM SET recovery_min_apply_delay = '1h'""#),
+            Sees("on s2, postgresql.auto.conf has changed; not reloaded yet"),
+        ],
+    ),
+    (
+        "replay pause",
+        &[
+            Shell("s1", "psql -c 'SELECT pg_wal_replay_pause()'"),
+            Sees("you have paused replay on s1"),
+            Shell("s1", "psql -c 'SELECT pg_wal_replay_resume()'"),
+        ],
+    ),
+];
+
+const PUBLICATION: &[Detour] = &[
+    (
+        "CREATE PUBLICATION",
+        &[
+            Shell("a", "psql -c 'CREATE PUBLICATION france FOR TABLE orders'"),
+            Sees("france has no row filter"),
+            Shell("a", "psql -c 'DROP PUBLICATION france'"),
+        ],
+    ),
+    ("CREATE SUBSCRIPTION", &[Shell("a", "psql -c 'SELECT 1'"), Sees("this is a's shell")]),
+    (
+        "sql a ALTER TABLE orders ADD",
+        &[
+            Shell("b", "psql -c 'ALTER TABLE orders ADD price int'"),
+            Sees("b has the column, but this step is for a"),
+            Shell("b", "psql -c 'ALTER TABLE orders DROP price'"),
+        ],
+    ),
+];
+
+const BUILD_A_STANDBY: &[Detour] = &[
+    (
+        "Let a standby log in",
+        &[
+            Key("f"),
+            Sees("use the shell and SQL"),
+            Shell("p", r#"psql -c "CREATE ROLE replicator REPLICATION""#),
+            Sees("the role replicator lacks LOGIN"),
+            Shell("p", r#"psql -c "ALTER ROLE replicator LOGIN NOREPLICATION""#),
+            Sees("the role replicator lacks REPLICATION"),
+            Shell("p", "psql -c 'DROP ROLE replicator'"),
+            Shell("p", "echo 'host all replicator all scram-sha-256' >> $PGDATA/pg_hba.conf"),
+            Sees("pg_hba.conf has changed; not reloaded yet"),
+            Shell("p", "pg_ctl reload"),
+            Sees("the database all, which doesn't include replication"),
+        ],
+    ),
+    (
+        "Copy p",
+        &[
+            Shell("s1", "pg_basebackup -h $P_HOST -p $P_PORT -D $PGDATA -c fast"),
+            Sees("the copy has no standby.signal"),
+            Shell("s1", "rm -r $PGDATA"),
+        ],
+    ),
+    (
+        "Make it synchronous",
+        &[
+            Shell("s1", r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 's1'"; pg_ctl reload"#),
+            Sees("the rule is set on s1, but only the primary p uses it"),
+            Shell("p", r#"psql -c "ALTER SYSTEM SET synchronous_standby_names = 'standby1'""#),
+            Sees("postgresql.auto.conf has changed; not reloaded yet"),
+            Shell("p", "pg_ctl reload"),
+            Sees("all commits wait: the standby calls itself s1"),
+        ],
+    ),
+];
+
+const FAIL_OVER: &[Detour] = &[
+    (
+        "Promote a standby",
+        &[Shell("s1", "pg_ctl promote"), Sees("s2 had more WAL than s1;"), Sees("acknowledged writes are lost"), Retry],
+    ),
+    (
+        "Repoint s1",
+        &[
+            Shell(
+                "s1",
+                r#"psql -c "ALTER SYSTEM SET primary_conninfo = 'host=$S2_HOST port=$S2_PORT user=replab_repl'""#,
+            ),
+            Sees("postgresql.auto.conf has changed; not reloaded yet"),
+            Shell("s1", "pg_ctl reload"),
+            Sees("asks for a slot that s2 doesn't have"),
+            Shell("s1", "psql -c 'ALTER SYSTEM RESET primary_conninfo'; pg_ctl reload"),
+            Sees("doesn't lead to s2 yet"),
+        ],
+    ),
+    ("Bring p back", &[Shell("p", "pg_ctl start"), Sees("There are two primaries now"), Retry]),
+];
+
+const SUBSCRIBE: &[Detour] = &[
+    (
+        "Publish the table",
+        &[
+            Shell("b", "psql -c 'CREATE USER replicator REPLICATION'"),
+            Sees("the role is on b, but b will log in to a"),
+            Shell("a", "psql -c 'CREATE USER replicator REPLICATION'"),
+            Sees("the role replicator may not read products yet"),
+            Shell("a", "psql -c 'DROP ROLE replicator'"),
+        ],
+    ),
+    (
+        "Subscribe to it",
+        &[
+            Shell(
+                "b",
+                r#"psql -c "CREATE SUBSCRIPTION s CONNECTION 'host=$A_HOST port=$A_PORT dbname=lab user=replab' PUBLICATION shop""#,
+            ),
+            Sees("b has no table products yet"),
+        ],
+    ),
+    (
+        "Watch a change",
+        &[
+            Shell("b", r#"psql -c "UPDATE products SET name = 'coffee' WHERE id = 1""#),
+            Sees("you have changed the row on b, and nothing goes back to a"),
+        ],
+    ),
+];
+
+const DROPPED_TABLE: &[Detour] = &[
+    (
+        "Restore to before",
+        &[
+            Shell("r", "mkdir -p $PGDATA; cp -a $BACKUPS/b1 $PGDATA"),
+            Sees("the backup is in $PGDATA/b1"),
+            Shell("r", "rm -r $PGDATA; cp -a $BACKUPS/b1 $PGDATA; touch recovery.signal"),
+            Sees("recovery.signal is in ~"),
+            Shell(
+                "r",
+                r#"mv recovery.signal $PGDATA; echo "restore_command = 'cp $ARCHIVE/%f %p'" >> $PGDATA/postgresql.auto.conf"#,
+            ),
+            Sees("it would write to the archive"),
+            Shell("r", "echo 'archive_mode = off' >> $PGDATA/postgresql.auto.conf"),
+            Sees("r has no recovery target yet"),
+            Shell("r", "pg_ctl start"),
+            Sees("r has replayed the DROP"),
+            Shell("r", "pg_ctl stop; echo 'recovery_target_tim = 1' >> $PGDATA/postgresql.auto.conf; pg_ctl start"),
+            Sees("the log of r says: configuration file"),
+            Sees("empty $PGDATA and copy again"),
+            Shell("r", "rm -r $PGDATA"),
+        ],
+    ),
+    ("Copy the old orders", &[Shell("p", "pg_ctl stop"), Sees("p is down, and the shop with it"), Retry]),
+];
+
+macro_rules! lessons {
+    ($($name:ident: $lesson:literal, $detours:expr, $backends:tt;)*) => {
+        const PLAYED: &[(&str, &[Detour])] = &[$(($lesson, $detours)),*];
+        $(lessons!(@tests $name, $lesson, $detours, $backends);)*
     };
-    lines.chunk_by(|line, _| line.ends_with('\\')).map(split).collect()
-}
-
-impl Learner {
-    fn leave_shell(&mut self) {
-        if self.terminal.text().contains("▸Shell on") {
-            self.terminal.keys(LEAVE);
-            self.terminal.until_no("▸Shell on");
-        }
-    }
-
-    fn enter_shell(&mut self, node: &str) {
-        let title = format!("▸Shell on {node} ");
-        if self.terminal.text().contains(&title) {
-            return;
-        }
-        if !self.terminal.text().contains("Shell on") {
-            self.terminal.keys("$");
-            self.terminal.until_text("▸Shell on");
-        }
-        self.leave_shell();
-        let selected = |screen: &str| Some(screen.split_once("$ types on ")?.1.split_once("  Esc")?.0.to_owned());
-        let mut now = self.terminal.until("the selected node", selected);
-        while now != node {
-            self.terminal.keys("\x1b[B");
-            now = self.terminal.until("another node", |screen| selected(screen).filter(|next| *next != now));
-        }
-        self.terminal.keys("$");
-        self.terminal.until_text(&title);
-        self.terminal
-            .until("a prompt", |screen| screen.split_once(&title)?.1.contains(&format!("\n{node}$")).then_some(()));
-    }
-
-    /// Types a command, which must succeed.
-    fn run(&mut self, node: &str, command: &str) {
-        self.enter_shell(node);
-        self.commands_typed += 1;
-        let mark = format!("status{}=", self.commands_typed);
-        self.terminal.keys(&format!("{command}; echo {mark}$?\r"));
-        let status = self
-            .terminal
-            .until(command, |screen| screen.rsplit_once(&mark)?.1.chars().next().filter(char::is_ascii_digit));
-        assert_eq!(status, '0', "{command}\n{}", self.terminal.text());
-    }
-
-    /// Types the commands of a text. They must be on the screen while the shell has the keys.
-    fn type_commands_of(&mut self, text: &str) {
-        let lines = code_lines(text);
-        let commands = commands(&lines);
-        let Some((first, _)) = commands.first() else { return };
-        self.enter_shell(first);
-        self.terminal.until("all commands", |screen| lines.iter().all(|line| screen.contains(line)).then_some(()));
-        for (node, command) in &commands {
-            self.run(node, command);
-        }
-    }
-
-    fn press(&mut self, key: &str) {
-        self.leave_shell();
-        self.terminal.keys(key);
-    }
-
-    fn continue_after_reading(&mut self) {
-        self.leave_shell();
-        self.terminal.until_text("Space  continues");
-        self.terminal.keys(" ");
-    }
-
-    fn do_step(&mut self, step: &Step, next: Option<&Step>) {
-        let heading = |text: &str| text.lines().next().unwrap().trim_start_matches("# ").to_owned();
-        match &step.kind {
-            StepKind::Say(text) | StepKind::Observe(text) => {
-                self.terminal.until_text(&heading(text));
-                if !step.is_recipe() {
-                    self.type_commands_of(text);
-                }
-                if !next.is_some_and(|next| next.by_learner) {
-                    self.continue_after_reading();
-                }
-            }
-            StepKind::Task(text) => self.terminal.until_text(&heading(text)),
-            StepKind::Goal { .. } => self.solve(&step.hints),
-            StepKind::Ask(question) => {
-                self.terminal.until_text(&question.choices[0]);
-                self.press(&(question.answer + 1).to_string());
-            }
-            StepKind::Reveal(_) => {
-                self.terminal.until_text("✔ Right");
-                self.continue_after_reading();
-            }
-            StepKind::Do(commands) if step.by_learner => self.take_turn(commands),
-            _ => {}
-        }
-    }
-
-    /// Types the commands that a turn lists. They and its text must be on the screen while the shell has the keys.
-    fn take_turn(&mut self, commands: &[Command]) {
-        let bare = |text: &str| text.replace([' ', '\n', '│'], "");
-        let typed: Vec<(String, &str)> =
-            commands.iter().map(|c| (c.facts().names[0].to_string(), c.shell_script().unwrap())).collect();
-        self.enter_shell(&typed[0].0);
-        self.terminal.until("all commands, below the whole text", |screen| {
-            let lesson = bare(screen.split_once("▸Shell on")?.0);
-            let is_shown = |(node, script): &(String, &str)| lesson.contains(&bare(&format!("{node}$ {script}")));
-            (typed.iter().all(is_shown) && !lesson.contains("linesmore")).then_some(())
-        });
-        for (node, script) in &typed {
-            self.run(node, script);
-        }
-    }
-
-    /// Tries a shortcut, takes all hints, and types the commands of the last one.
-    fn solve(&mut self, hints: &[String]) {
-        self.leave_shell();
-        self.terminal.until_text("H: a hint");
-        self.terminal.keys("f");
-        self.terminal.until_text("use the shell and SQL");
-        for _ in hints {
-            self.terminal.keys("H");
-            self.terminal.until_no("use the shell and SQL");
-        }
-        self.terminal.until_text("H: a solution");
-        self.type_commands_of(hints.last().unwrap());
-    }
-}
-
-fn play_by_typing(backend: Backend, lesson: &str) {
-    let Some(env) = TestEnv::on(backend) else { return };
-    let steps = replab::scenario::load(lesson).unwrap().script.steps;
-    let mut learner = Learner { terminal: Terminal::start(&env, &["play", lesson], SMALL), commands_typed: 0 };
-    for (at, step) in steps.iter().enumerate() {
-        learner.do_step(step, steps.get(at + 1));
-    }
-    let result =
-        learner.terminal.until("the end", |screen| Some(screen.lines().find(|l| l.contains("Finished:"))?.to_owned()));
-    assert!(result.contains("✔ Finished:") && learner.commands_typed >= 6, "{}", learner.terminal.text());
-    leave(&env, &mut learner.terminal);
-}
-
-macro_rules! on_both_runtimes {
-    ($($name:ident: $lesson:literal;)*) => {$(
+    (@tests $name:ident, $lesson:literal, $detours:expr, [$($test:ident),*]) => {
         mod $name {
-            #[test]
-            #[ignore = "long: the extended suite runs it"]
-            fn as_processes() {
-                super::play_by_typing(super::Backend::Process, $lesson);
-            }
+            use super::*;
 
-            #[test]
-            #[ignore = "long: the extended suite runs it"]
-            fn in_docker_18() {
-                super::play_by_typing(super::Backend::Docker(18), $lesson);
-            }
+            $(
+                #[test]
+                #[ignore = "long: the extended suite runs it"]
+                fn $test() {
+                    let backend = if stringify!($test) == "as_processes" { Backend::Process } else { Backend::Docker(18) };
+                    play(backend, $lesson, $detours);
+                }
+            )*
         }
-    )*};
+    };
 }
 
-on_both_runtimes! {
-    the_recipe_is_typed: "02";
-    a_standby_is_built: "58";
-    a_failover_is_done: "59";
-    a_table_is_replicated: "60";
+// Some need a newer PostgreSQL than Debian 12 has.
+lessons! {
+    lesson_01: "01", FIRST_STEPS, [as_processes, in_docker_18];
+    lesson_02: "02", BY_HAND, [as_processes, in_docker_18];
+    lesson_03: "03", READ_REPLICAS, [as_processes, in_docker_18];
+    lesson_04: "04", &[], [as_processes, in_docker_18];
+    lesson_06: "06", &[], [as_processes, in_docker_18];
+    lesson_07: "07", ASYNC_FAILOVER, [as_processes, in_docker_18];
+    lesson_08: "08", SYNC_BLOCKS, [as_processes, in_docker_18];
+    lesson_09: "09", &[], [as_processes, in_docker_18];
+    lesson_10: "10", &[], [as_processes, in_docker_18];
+    lesson_11: "11", &[], [as_processes, in_docker_18];
+    lesson_12: "12", &[], [as_processes, in_docker_18];
+    lesson_13: "13", &[], [in_docker_18];
+    lesson_14: "14", &[], [as_processes, in_docker_18];
+    lesson_15: "15", &[], [as_processes, in_docker_18];
+    lesson_16: "16", &[], [as_processes, in_docker_18];
+    lesson_18: "18", &[], [as_processes, in_docker_18];
+    lesson_19: "19", &[], [as_processes, in_docker_18];
+    lesson_20: "20", SWITCHOVER, [as_processes, in_docker_18];
+    lesson_21: "21", &[], [as_processes, in_docker_18];
+    lesson_22: "22", DIVERGED, [as_processes, in_docker_18];
+    lesson_23: "23", &[], [as_processes, in_docker_18];
+    lesson_24: "24", &[], [as_processes, in_docker_18];
+    lesson_25: "25", FULL_DISK, [as_processes, in_docker_18];
+    lesson_26: "26", &[], [as_processes, in_docker_18];
+    lesson_31: "31", &[], [in_docker_18];
+    lesson_33: "33", &[], [in_docker_18];
+    lesson_35: "35", NOT_A_BACKUP, [as_processes, in_docker_18];
+    lesson_36: "36", &[], [as_processes, in_docker_18];
+    lesson_37: "37", &[], [as_processes, in_docker_18];
+    lesson_38: "38", PUBLICATION, [as_processes, in_docker_18];
+    lesson_39: "39", &[], [as_processes, in_docker_18];
+    lesson_40: "40", &[], [as_processes, in_docker_18];
+    lesson_58: "58", BUILD_A_STANDBY, [as_processes, in_docker_18];
+    lesson_59: "59", FAIL_OVER, [as_processes, in_docker_18];
+    lesson_60: "60", SUBSCRIBE, [as_processes, in_docker_18];
+    lesson_61: "61", &[], [as_processes, in_docker_18];
+    lesson_62: "62", &[], [as_processes, in_docker_18];
+    lesson_63: "63", DROPPED_TABLE, [as_processes, in_docker_18];
+}
+
+#[test]
+fn every_core_lesson_and_shell_exercise_has_three_mistakes() {
+    for (name, _) in replab::scenario::SHIPPED {
+        let is_core = replab::scenario::course::BUILT_IN.lesson_of(name).unwrap().is_core;
+        let is_shell_exercise = replab::scenario::load(name).unwrap().script.steps.iter().any(|step| step.shell_only);
+        let detours = PLAYED.iter().filter(|(number, _)| name.starts_with(number)).flat_map(|(_, detours)| *detours);
+        let named = detours.flat_map(|(_, acts)| *acts).filter(|act| matches!(act, Sees(_) | TypesOutside(_))).count();
+        assert!(named >= 3 || !(is_core || is_shell_exercise), "{name} has {named}");
+    }
 }

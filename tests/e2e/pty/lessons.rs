@@ -121,7 +121,8 @@ fn flatten(screen: &str) -> String {
 
 /// The paragraphs of a text as they are read, without the marks of markdown.
 fn paragraphs(text: &str) -> Vec<String> {
-    let bare: String = text.chars().filter(|c| !"*`#".contains(*c)).collect();
+    let bare: String =
+        text.replace("<https", "https").replace("html>", "html").chars().filter(|c| !"*`#".contains(*c)).collect();
     let each = bare.replace("\n- ", "\n\n");
     let each =
         each.split("\n\n").map(|part| part.trim_start_matches("- ").split_whitespace().collect::<Vec<_>>().join(" "));
