@@ -12,5 +12,5 @@ cd "$(dirname "$0")"
 
 # The timeline of the failover that loses writes.
 set --
-for moment in 61 36 42 51 55 60; do set -- "$@" --svg "${moment}s"; done
+for moment in 61 40 42 51 55 60; do set -- "$@" --svg "${moment}s"; done
 "$replab" export ../../assets/recordings/07-*.replab --quiet --size 100x30 "$@" --moving -o failover.svg
