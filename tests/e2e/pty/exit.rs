@@ -99,7 +99,9 @@ fn every_exit_cleans_up_in_docker() {
 
 fn check_panic(backend: Backend) {
     let Some(env) = TestEnv::with_panics(backend) else { return };
-    let mut terminal = Terminal::start_in(&env, &[("REPLAB_PANIC_AT", "key")], &["up", "--standbys", "1"], SMALL);
+    // A backtrace would push the message off the screen.
+    let variables = [("REPLAB_PANIC_AT", "key"), ("RUST_BACKTRACE", "0")];
+    let mut terminal = Terminal::start_in(&env, &variables, &["up", "--standbys", "1"], SMALL);
     terminal.until_text("● live");
     let labs = env.labs_of(terminal.pid());
     terminal.keys("?");
