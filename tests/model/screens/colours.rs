@@ -9,13 +9,14 @@ use replab::ui::{ColourMode, Glyphs, Shade};
 
 #[test]
 fn ascii_means_ascii() {
-    for model in vec![
+    let models = vec![
         crate::support::models::frozen(),
         crate::support::models::lesson(),
         crate::support::models::busy(),
         crate::support::models::starting(),
         crate::support::models::links(),
-    ] {
+    ];
+    for model in models {
         let view = View { glyphs: Glyphs::Ascii, ..view() };
         for size in [(80, 24), (160, 45)] {
             assert!(picture(&model, &view, size).is_ascii());

@@ -63,13 +63,14 @@ fn orphaned() -> Lab {
 
 #[test]
 fn key_line_starts_with_the_next_step_and_its_key_does_it() {
-    for (lab, start, keys, expected) in vec![
+    let cases = vec![
         (models::loaded(), " ↑↓ node  z lag s1 ", "z", "replay pause s1"),
         (models::busy(), " z resume s2 ", "z", "replay resume s2"),
         (models::killed(), " O failover ", "O", "failover"),
         (orphaned(), " F repoint s2  j rejoin p ", "F\n", "follow s2 s1"),
         (models::promoted(), " j rejoin p ", "jy", "rejoin p"),
-    ] {
+    ];
+    for (lab, start, keys, expected) in cases {
         for size in SIZES {
             let line = key_line(&lab, &view(), size);
             assert!(line.starts_with(start) && line.ends_with(": command  q quit"), "{line}");
