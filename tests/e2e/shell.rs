@@ -320,7 +320,7 @@ fn clean_removes_servers_started_by_hand(env: &TestEnv) {
 #[test]
 fn check_of_the_configuration_calls_no_function_of_a_lesson() {
     let Some(env) = TestEnv::on(Backend::Process) else { return };
-    let _lab = BackgroundLab::start(&env, &["--standbys", "0"]);
+    let _lab = BackgroundLab::start(&env, &["--standbys", "1"]);
     order(
         &env,
         "sql p CREATE FUNCTION public.unnest(text[]) RETURNS SETOF text LANGUAGE sql AS 'SELECT (1 / 0)::text'",
