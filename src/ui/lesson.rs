@@ -282,7 +282,9 @@ fn footer_lines(script: &Script, model: Model, area: Rect, text: &[Line<'_>], vi
         prose::truncate_lines(&mut evidence, most, width);
         lines.extend(evidence);
     }
-    if let Some(error) = script.last_error.as_ref().filter(|_| !script.is_over()) {
+    if !script.is_over()
+        && let Some(error) = &script.last_error
+    {
         let mut error = prose::wrap_spans(&[span!(theme.bad; "✖ {error}")], width, 2);
         prose::truncate_lines(&mut error, ERROR_LINES_MAX, width);
         lines.extend(error);

@@ -14,8 +14,10 @@ use crate::ui::{prose, widgets};
 pub(super) fn text_lines(script: &Script, model: Model, width: usize, theme: &Theme) -> Option<Vec<Line<'static>>> {
     let now = model.shared.now;
     let Some(mistake) = script.shown_mistake(now) else {
-        let command =
-            script.suspending_command(now).filter(|_| script.is_text_stale(now) && script.reread.is_none())?;
+        if !script.is_text_stale(now) || script.reread.is_some() {
+            return None;
+        }
+        let command = script.suspending_command(now)?;
         return Some(prose::wrap(&format!("The lesson's text no longer holds after {command}."), theme.warn, width));
     };
 
