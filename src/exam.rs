@@ -2,16 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::chaos::rng::SeededRng;
 use crate::model::work::exam::{DEFAULT_TRIAL_COUNT, Grade, TRIALS, Trial};
 
+mod activities;
 pub mod changes;
 pub mod commits;
 pub mod evidence;
-mod regular_writes;
+mod stalled;
 
 /// The trials of a seed in their order, each with the pause before it in milliseconds. A non-empty `only` selects a subset.
 ///
@@ -43,6 +45,8 @@ pub struct Transaction {
     pub statements: Vec<WriteStatement>,
     /// The greatest effect of a statement.
     pub effect: WriteEffect,
+    /// Whether it wrote to an unlogged table.
+    pub has_unlogged_table: bool,
 }
 
 impl Transaction {
@@ -60,16 +64,22 @@ pub struct WriteStatement {
     pub hash: u64,
     /// A hash of its text without the values.
     pub shape: u64,
+    /// The beginning of that text, for reports.
+    pub text: Arc<str>,
     /// The tables that it wrote, also through functions and triggers.
     pub tables: Vec<String>,
+    /// Those of them in which it matched a row.
+    pub changed_tables: Vec<String>,
 }
 
 /// What a write did, in the order of how much a repetition is likely to harm. A trial interrupts the program's greatest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WriteEffect {
-    /// It changed no row, or only timestamps.
+    /// It matched no row.
     #[default]
     None,
+    /// It changed only timestamps, or wrote the values that were there.
+    Refresh,
     /// It updated or deleted rows.
     Modify,
     Insert,
@@ -80,12 +90,14 @@ pub enum WriteEffect {
 pub enum WireEvent {
     /// The program has connected.
     Opened,
+    /// It logs in to this database.
+    Login(String),
     /// It has sent a statement, or its login, and waits.
     RequestSent,
     /// The server has answered all of that.
     Answered,
-    /// A query of a table succeeded. The number is a hash of its text without the values.
-    Read(u64),
+    /// A query of a table succeeded. It has a hash of its text without the values, and the beginning of that text.
+    Read(u64, Arc<str>),
     /// A table or another object was created or altered.
     Altered,
     /// The connection now listens on this channel.
@@ -100,11 +112,26 @@ pub enum WireEvent {
     Withheld(Transaction),
     /// The connection ended during this transaction or its commit.
     Unanswered(Transaction),
+    /// The connection ended after the program had asked for a commit, which the server may not have received.
+    CommitUnanswered,
     /// An error with its SQLSTATE, and a hash of the statement's text without the values.
     Error(String, u64),
     /// The program wanted encryption, and gave up without it.
     NeedsEncryption,
     Closed,
+}
+
+/// Why a trial doesn't pass, and what usually helps.
+#[derive(Debug)]
+struct Problem {
+    why: String,
+    advice: String,
+}
+
+impl Problem {
+    fn new(why: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self { why: why.into(), advice: advice.into() }
+    }
 }
 
 /// The result of an exam: docs/exam.md.
@@ -120,6 +147,9 @@ pub struct ExamReport {
     pub seed: u64,
     /// The program's recovery time limit, in milliseconds.
     pub recover_ms: u64,
+    /// How long the program ran before its first fault, in milliseconds.
+    #[serde(default)]
+    pub warm_up_ms: u64,
     /// Whether an inconclusive trial fails the exam.
     #[serde(default)]
     pub strict: bool,
@@ -159,6 +189,8 @@ pub struct TrialMetrics {
     pub stale_connections: usize,
     /// Connections that have waited for the failed server from the outage until the end.
     pub hanging_connections: usize,
+    /// Commits that the program asked for and got no answer to, whether the server made them or not.
+    pub unanswered_commits: usize,
     /// Transactions that were committed, and got no answer.
     pub unknown_commits: usize,
     /// Those of them that the program committed again; None if its writes are indistinguishable.
@@ -169,6 +201,10 @@ pub struct TrialMetrics {
     pub partial_transactions: usize,
     /// The tables that it wrote regularly before the fault, and not after it.
     pub stalled_tables: Vec<String>,
+    /// The statements that ran or changed rows regularly before the fault, and not after it.
+    pub stalled_statements: Vec<String>,
+    /// The statements that didn't either, but had run too seldom for a verdict.
+    pub seldom_statements: Vec<String>,
     /// The channels that it listened on before the fault, and not after it.
     pub lost_channels: Vec<String>,
     /// The first rows that `--check` returned.
@@ -228,7 +264,7 @@ impl TrialReport {
 
     fn append(&mut self, why: &str, advice: &str) {
         // After a list, such as the program's output, a sentence starts a new line.
-        let separator = if self.why.contains('\n') { '\n' } else { ' ' };
+        let separator = if self.why.contains('\n') || why.contains('\n') { '\n' } else { ' ' };
         format!("{}{separator}{why}", self.why).trim().clone_into(&mut self.why);
         format!("{} {advice}", self.advice).trim().clone_into(&mut self.advice);
     }

@@ -1,5 +1,6 @@
 //! Runs a program through trials in a running lab, for `replab exam` and the lesson command `exam`.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::exam::{TrialReport, WriteEffect};
 use crate::model::basics::text::{count_with_noun, format_micros};
 use crate::model::commands::Command;
 use crate::model::work::exam::{Grade, Trial};
-use crate::model::{Lab, NodeName};
+use crate::model::{Lab, NodeName, escape_control_chars};
 use crate::pg::sql;
 use addresses::ExamAddresses;
 use cluster::{all_nodes, sql_command};
@@ -36,6 +37,8 @@ pub use output::create_output_file;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A program that has started or changed its schema within this time is still in its migrations.
 const MIGRATION_MS: u64 = 2_000;
+/// A message names so many of the databases that the program has connected to.
+const NAMED_LOGINS: usize = 4;
 const WRITE_MORE: &str = "Let the program write more often, or raise --start.";
 
 /// Why an exam can't continue, with the exit code.
@@ -90,6 +93,7 @@ pub async fn run_all_trials(
             let mut examiner =
                 Examiner::start(cluster, addresses, &options.args.argv, options.args.limits, Some(&options.output))?;
             examiner.check = options.check.as_deref();
+            examiner.ignored_columns = &options.args.ignored_columns;
             let report = examiner.run_trial(*trial, pause).await?;
             (examiner, report)
         };
@@ -126,6 +130,7 @@ struct Examiner<'a> {
     has_reader: bool,
     /// The queries of `--check`.
     check: Option<&'a str>,
+    ignored_columns: &'a [String],
 }
 
 impl<'a> Examiner<'a> {
@@ -138,7 +143,7 @@ impl<'a> Examiner<'a> {
     ) -> Result<Self, ExamAbort> {
         let program = ExaminedProgram::start(words, &addresses.variables, output);
         let program = program.map_err(|why| ExamAbort(exit::USAGE, format!("can't run {}: {why}", words[0])))?;
-        Ok(Self { cluster, program, addresses, limits, has_reader: false, check: None })
+        Ok(Self { cluster, program, addresses, limits, has_reader: false, check: None, ignored_columns: &[] })
     }
 
     async fn run_trial(&mut self, trial: Trial, pause: Duration) -> Result<TrialReport, ExamAbort> {
@@ -149,6 +154,10 @@ impl<'a> Examiner<'a> {
         if let Some(check) = self.check {
             // An error in its SQL shouldn't wait for the end of the trial.
             self.cluster.run_check(&primary, check).await?;
+        }
+        if taps.evidence().is_before_first_fault() {
+            self.validate_ignored_columns(&primary).await?;
+            self.warm_up().await;
         }
         // Ignore those of a migration at startup.
         taps.evidence().has_transactions = false;
@@ -170,7 +179,7 @@ impl<'a> Examiner<'a> {
         };
         self.cluster.report_grade(trial, Grade::Running, trial.description()).await;
         let limit_ms = self.limits.recover.as_millis() as u64;
-        taps.evidence().start_fault(taps.now_ms(), &roles.old, read.as_ref(), limit_ms);
+        taps.evidence().start_fault(taps.now_ms(), &roles.old, limit_ms);
         if !self.await_fault_point(trial, &roles.old).await {
             if let Some(how) = self.program.exit_summary().await {
                 return Err(early_exit_error(&how));
@@ -183,16 +192,26 @@ impl<'a> Examiner<'a> {
             return Ok(report);
         }
         let injected = self.inject_trial_fault(trial, &roles).await?;
-        taps.evidence().record_cluster_writable(taps.now_ms(), &roles.new);
+        taps.evidence().record_cluster_writable(taps.now_ms(), &roles.new, roles.takeover);
         let mut report = self.wait_for_recovery(trial, limit_ms).await?;
-        if !injected.has_reached_program {
-            report.mark_inconclusive(
-                "The fault never reached the program: it didn't connect while its address was stale.",
-                WRITE_MORE,
-            );
+        if let Some((why, advice)) = injected.missed {
+            report.mark_inconclusive(&format!("The fault never reached the program: {why}."), advice);
         }
+        let seldom = taps.evidence().describe_seldom_statements();
         self.evaluate_data((&roles.old, &roles.new), injected.saved_changes, &mut report).await?;
+        if let Some(sentence) = seldom {
+            report.add_to_pass(&sentence);
+        }
         Ok(report)
+    }
+
+    /// Lets the program work undisturbed, counted from its first commit or its last migration. Returns early if it exits.
+    async fn warm_up(&mut self) {
+        let taps = &self.addresses.taps;
+        let end = taps.evidence().altered.unwrap_or(0) + self.limits.warm_up.as_millis() as u64;
+        while taps.now_ms() < end && self.program.exit_summary().await.is_none() {
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Waits until the program has recovered, or has failed to.
@@ -229,37 +248,74 @@ impl<'a> Examiner<'a> {
             sleep(POLL_INTERVAL).await;
             let ended = self.program.exit_summary().await;
             if taps.evidence().opened == 0 && elsewhere.is_none() {
-                elsewhere = self.program.tcp_peer_addresses().into_iter().find(|peer| !self.addresses.contains(*peer));
+                elsewhere = self.other_server();
             }
-            let evidence = taps.evidence();
-            let hint = "It must use DATABASE_URL, or PGHOST and PGPORT.";
-            let limit = format!("within {} (--start)", format_micros(limit_ms * 1_000));
             let is_late = taps.now_ms() >= since + limit_ms;
-            let from = since.max(evidence.altered.filter(|_| !is_late).map_or(0, |at| at + MIGRATION_MS));
-            let why = match (&evidence.committed, &ended, elsewhere) {
-                (Some((at, node)), None, _) if *at >= from => return Ok(node.clone()),
-                (_, None, _) if !is_late => continue,
-                (None, ..) if evidence.needs_encryption == Some(true) => {
-                    "the program requires encryption. The exam can't inspect encrypted traffic, so the lab's \
-                     servers offer none. Set sslmode=disable or prefer for the exam."
-                        .to_owned()
+            if ended.is_none() {
+                let evidence = taps.evidence();
+                let migrated_at = if is_late { 0 } else { evidence.altered.map_or(0, |at| at + MIGRATION_MS) };
+                match &evidence.committed {
+                    Some((at, node)) if *at >= since.max(migrated_at) => return Ok(node.clone()),
+                    _ if !is_late => continue,
+                    _ => {}
                 }
-                (.., Some(peer)) if evidence.opened == 0 => {
-                    format!("the program connects to {peer}, and not to the lab. {hint}")
-                }
-                (_, Some(how), _) => return Err(early_exit_error(how)),
-                _ if evidence.opened == 0 => format!("the program did not connect to the lab {limit}. {hint}"),
-                _ => {
-                    let errors: String =
-                        evidence.errors.keys().map(|state| format!(" It got SQLSTATE {state}.")).collect();
-                    format!(
-                        "the program opened {}, and wrote nothing to a table {limit}.{errors}",
-                        count_with_noun(evidence.opened, "connection")
-                    )
-                }
-            };
-            return Err(ExamAbort(exit::USAGE, why + &self.program.output_tail()));
+            }
+            return Err(self.explain_missing_commit(ended, elsewhere).await);
         }
+    }
+
+    /// `ended` says how the program exited, if it has. `elsewhere` is a server other than the lab's that it has connected to.
+    async fn explain_missing_commit(&self, ended: Option<String>, elsewhere: Option<SocketAddr>) -> ExamAbort {
+        let (opened, lacks_encryption) = {
+            let evidence = self.addresses.taps.evidence();
+            (evidence.opened, evidence.committed.is_none() && evidence.needs_encryption == Some(true))
+        };
+        let hint = "It must use DATABASE_URL, or PGHOST and PGPORT.";
+        let limit = format!("within {} (--start)", format_micros(self.limits.start.as_micros() as u64));
+        let why = match (ended, elsewhere) {
+            _ if lacks_encryption => {
+                "the program requires encryption. The exam can't inspect encrypted traffic, so the lab's \
+                                      servers offer none. Set sslmode=disable or prefer for the exam."
+                    .to_owned()
+            }
+            (_, Some(peer)) if opened == 0 => format!("the program connects to {peer}, and not to the lab. {hint}"),
+            (Some(how), _) => return early_exit_error(&how),
+            _ if opened == 0 => format!("the program did not connect to the lab {limit}. {hint}"),
+            _ => {
+                let connections = count_with_noun(opened, "connection");
+                format!(
+                    "the program opened {connections}, and wrote nothing to a table {limit}.{}",
+                    self.describe_connections().await
+                )
+            }
+        };
+        ExamAbort(exit::USAGE, why + &self.program.output_tail())
+    }
+
+    /// Sentences on where the program has connected, and which errors it got.
+    async fn describe_connections(&self) -> String {
+        let logins = self.addresses.taps.evidence().logins.clone();
+        let mut text = String::new();
+        for (node, database) in logins.iter().take(NAMED_LOGINS) {
+            text += &format!(" It connected to the database {} on {node}", escape_control_chars(database));
+            text += if self.cluster.lacks_audit(node, database).await {
+                ", where the exam sees no writes: use the database lab, or one that is created from template1."
+            } else {
+                "."
+            };
+        }
+        if let Some(peer) = self.other_server() {
+            text += &format!(" It is also connected to {peer}, which is not the lab.");
+        }
+        for state in self.addresses.taps.evidence().errors.keys() {
+            text += &format!(" It got SQLSTATE {state}.");
+        }
+        text
+    }
+
+    /// An address outside the lab that the program has a connection to.
+    fn other_server(&self) -> Option<SocketAddr> {
+        self.program.tcp_peer_addresses().into_iter().find(|peer| !self.addresses.contains(*peer))
     }
 }
 
@@ -270,5 +326,5 @@ fn early_exit_error(exit_summary: &str) -> ExamAbort {
 /// A standby that the program has read from at or after `since`.
 fn standby_read_from_since(lab: &Lab, evidence: &Evidence, since: u64) -> Option<NodeName> {
     let standbys = all_nodes(lab).filter(|node| !node.is_primary_now());
-    standbys.map(|node| &node.name).find(|name| evidence.reads.get(*name).is_some_and(|(at, _)| *at >= since)).cloned()
+    standbys.map(|node| &node.name).find(|name| evidence.reads.get(*name).is_some_and(|at| *at >= since)).cloned()
 }

@@ -27,9 +27,12 @@ pub struct ExamArgs {
     /// Load this file on every primary first: SQL for psql, or an archive of pg_dump.
     #[arg(long, value_name = "FILE")]
     pub schema: Option<PathBuf>,
-    /// Queries that run on the primary after each trial. Any row that they return fails the trial.
+    /// Queries that run on the primary after each trial. Any row that they return fails the trial. At most 1 MB.
     #[arg(long, value_name = "FILE.sql")]
     pub check: Option<PathBuf>,
+    /// Leave this column out when rows are compared, such as a version counter; repeatable.
+    #[arg(long = "ignore-column", value_name = "[TABLE.]COLUMN", value_delimiter = ',')]
+    pub ignored_columns: Vec<String>,
     /// No longer needed: the exam sees the writes of all functions.
     #[arg(long = "writes", value_name = "FUNCTION", hide = true)]
     pub functions: Vec<String>,
@@ -58,6 +61,9 @@ pub struct ExamLimits {
     /// The application must write within this time after its start.
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = parse_duration)]
     pub start: Duration,
+    /// How long the application runs before its first fault. Work that repeats four times by then must resume after each fault.
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
+    pub warm_up: Duration,
     /// How long the failover of the trial `outage` takes.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
     pub outage: Duration,

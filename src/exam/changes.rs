@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use jiff::civil::DateTime;
 
+use crate::model::basics::text::joined;
 use crate::model::escape_control_chars;
 
 /// A statement's changes of one table are complete up to this many rows.
@@ -12,6 +13,8 @@ pub const MAX_RECORDED_ROWS: usize = 10_000;
 const REFRESH_SECONDS: i64 = 600;
 /// How many characters of a value are shown.
 const SHOWN_CHARS: usize = 40;
+/// Stands for a value that isn't compared.
+const MASK: &str = "…";
 
 /// What a statement did to a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,9 +38,32 @@ pub struct RowChanges {
     pub new: Vec<String>,
     /// For each column, whether the server computes its default: a serial key, for example.
     pub generated: Vec<bool>,
+    /// The name of each column.
+    pub columns: Vec<String>,
+    /// When the statement ran, in seconds since 1970.
+    pub epoch_seconds: i64,
+}
+
+/// Whether `name` means this column. It is `COLUMN` or `TABLE.COLUMN`, and a table outside the schema public may have its schema before it.
+pub fn is_column_name(name: &str, table: &str, column: &str) -> bool {
+    let schema = if table.contains('.') { "" } else { "public." };
+    format!(".{schema}{table}.{column}").to_lowercase().ends_with(&format!(".{}", name.to_lowercase()))
 }
 
 impl RowChanges {
+    /// Replaces the values that aren't compared: those of the `ignored` columns, and numbers that are the current time since 1970.
+    pub fn mask_values(&mut self, ignored: &[String]) {
+        let is_ignored = |column: &String| ignored.iter().any(|name| is_column_name(name, &self.table, column));
+        let ignored: Vec<bool> = self.columns.iter().map(is_ignored).collect();
+        for row in self.old.iter_mut().chain(&mut self.new) {
+            let masked = values(row).enumerate().map(|(column, value)| {
+                let is_masked = ignored.get(column) == Some(&true) || is_current_time(value, self.epoch_seconds);
+                if is_masked { MASK } else { value }
+            });
+            *row = format!("({})", joined(masked, ","));
+        }
+    }
+
     pub(super) fn is_incomplete(&self) -> bool {
         self.old.len().max(self.new.len()) > MAX_RECORDED_ROWS
     }
@@ -50,19 +76,20 @@ pub(super) struct NetChange<'a> {
     pub before: Option<&'a str>,
     pub after: Option<&'a str>,
     generated: &'a [bool],
+    columns: &'a [String],
 }
 
 /// The rows that differ after these changes, other than by a refreshed timestamp.
 pub(super) fn net_changes<'a>(changes: &[&'a RowChanges]) -> Vec<NetChange<'a>> {
     let mut rows: Vec<NetChange<'a>> = Vec::new();
     let mut by_value: HashMap<(&str, &str), Vec<usize>> = HashMap::new();
-    for RowChanges { table, old, new, generated, .. } in changes.iter().copied() {
+    for RowChanges { table, old, new, generated, columns, .. } in changes.iter().copied() {
         let mut written = Vec::new();
         for number in 0..old.len().max(new.len()) {
             let (before, after) = (old.get(number).map(String::as_str), new.get(number).map(String::as_str));
             let earlier = before.and_then(|row| by_value.get_mut(&(table.as_str(), row))?.pop());
             let index = earlier.unwrap_or_else(|| {
-                rows.push(NetChange { table, before, after, generated });
+                rows.push(NetChange { table, before, after, generated, columns });
                 rows.len() - 1
             });
             rows[index].after = after;
@@ -99,6 +126,13 @@ impl NetChange<'_> {
         }
     }
 
+    /// The columns that an update has changed, other than by a refreshed timestamp.
+    pub(super) fn updated_columns(&self) -> Vec<&str> {
+        let Some((before, after)) = self.before.zip(self.after) else { return Vec::new() };
+        let columns = self.columns.iter().zip(values(before).zip(values(after)));
+        columns.filter(|(_, (old, new))| !is_unchanged(old, new)).map(|(column, _)| column.as_str()).collect()
+    }
+
     /// For a report, such as `inserted (7,tea) into orders`.
     pub(super) fn describe(&self) -> String {
         let shorten = |value: &str| match value.char_indices().nth(SHOWN_CHARS) {
@@ -129,6 +163,13 @@ fn timestamp(value: &str) -> Option<DateTime> {
     const LONGEST: usize = "2000-01-01T00:00:00.000000000+00:00".len();
     let value = value.trim_matches('"');
     value.get(.."2000-01-01 00:00:00".len()).filter(|_| value.len() <= LONGEST)?.parse().ok()
+}
+
+/// Whether a value is a time close to `epoch_seconds`, in seconds, milliseconds, microseconds or nanoseconds since 1970.
+fn is_current_time(value: &str, epoch_seconds: i64) -> bool {
+    let Ok(number) = value.parse::<f64>() else { return false };
+    let is_close = |per_second: f64| (number / per_second - epoch_seconds as f64).abs() < REFRESH_SECONDS as f64;
+    [1.0, 1e3, 1e6, 1e9].into_iter().any(is_close)
 }
 
 fn is_unchanged(old: &str, new: &str) -> bool {

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use super::changes::{NetChange, Operation, RowChanges, net_changes};
-use super::{Transaction, TrialReport, hash};
+use super::{Problem, Transaction, TrialReport, hash};
 use crate::model::NodeName;
 use crate::model::basics::text::{count_with_noun, joined};
 
@@ -13,6 +13,7 @@ use crate::model::basics::text::{count_with_noun, joined};
 const COMPARED_TRANSACTIONS: usize = 100;
 
 const USE_A_KEY: &str = "Give each write a key that the client chooses once, store it in the same transaction, and retry with ON CONFLICT DO NOTHING.";
+const UNLOGGED: &str = "Unlogged tables lose their rows in a failover: run the trial `disconnect`.";
 const USE_CHECK: &str = "Write a value that identifies each operation, or state the invariant with --check.";
 
 /// What the program learned about a transaction.
@@ -64,7 +65,9 @@ impl History {
     }
 
     /// Adds duplicated writes and partial transactions to the report. `recorded` has the committed changes of [`Self::statements_to_read`].
-    pub fn evaluate(&self, recorded: &[RowChanges], report: &mut TrialReport) {
+    ///
+    /// `has_clean_check`: the user's `--check` has returned no rows, which settles what the rows can't show.
+    pub fn evaluate(&self, recorded: &[RowChanges], has_clean_check: bool, report: &mut TrialReport) {
         let data = Committed::new(self, recorded);
         let (mut repeated, mut is_countable) = (0, true);
         for (index, sent) in self.unanswered() {
@@ -72,10 +75,8 @@ impl History {
             if data.changes[index].is_empty() {
                 if is_withheld {
                     let why = "The commit that got no answer is not on the primary, so a retry could not duplicate it.";
-                    report.mark_inconclusive(
-                        why,
-                        "Unlogged tables lose their rows in a failover: run the trial `disconnect`.",
-                    );
+                    let advice = if sent.transaction.has_unlogged_table { UNLOGGED } else { "" };
+                    report.mark_inconclusive(why, advice);
                 }
                 data.evaluate_interruption(index, report);
                 continue;
@@ -84,20 +85,20 @@ impl History {
             match data.evaluate_retry(index) {
                 Retry::None => {}
                 Retry::Harmless => repeated += 1,
-                Retry::Duplicate(how) => {
+                Retry::Duplicate(Problem { why: how, advice }) => {
                     repeated += 1;
                     report.metrics.duplicated_commits += 1;
                     if report.metrics.duplicated_commits == 1 {
                         let why = format!(
                             "A commit got no answer, and the program sent it again. Both were committed: {how}"
                         );
-                        report.mark_failed(&why, USE_A_KEY);
+                        report.mark_failed(&why, &advice);
                     }
                 }
                 Retry::Unknown(why) => {
                     is_countable = false;
                     // Other trials interrupt a commit only by chance, which must not vary their result.
-                    if is_withheld {
+                    if is_withheld && !has_clean_check {
                         report.mark_inconclusive(&format!("A commit got no answer. {why}"), USE_CHECK);
                     }
                 }
@@ -107,6 +108,9 @@ impl History {
         let unknown = count_with_noun(report.metrics.unknown_commits as u64, "commit");
         match repeated {
             _ if report.metrics.unknown_commits == 0 => {}
+            _ if !is_countable => {
+                report.add_to_pass(&format!("{unknown} got no answer. The rows don't show whether it was sent again."));
+            }
             0 => report.add_to_pass(&format!("{unknown} got no answer.")),
             _ => report.add_to_pass(&format!(
                 "{unknown} got no answer. The program sent {repeated} again, with no further effect."
@@ -195,7 +199,7 @@ enum Retry {
     None,
     Harmless,
     /// With what the two commits did.
-    Duplicate(String),
+    Duplicate(Problem),
     /// With what couldn't be seen.
     Unknown(String),
 }
@@ -288,7 +292,12 @@ impl<'a> Committed<'a> {
         let twice =
             if again.before.is_none() { "the same row was inserted twice" } else { "the data was changed twice" };
         let first = first.map(NetChange::describe).unwrap_or_default();
-        Retry::Duplicate(format!("{twice}. The first {first}, and the second {}.", again.describe()))
+        let why = format!("{twice}. The first {first}, and the second {}.", again.describe());
+        let advice = match again.updated_columns().join(" and ").as_str() {
+            "" => USE_A_KEY.to_owned(),
+            columns => format!("{USE_A_KEY} If the change of {columns} does no harm, use --ignore-column."),
+        };
+        Retry::Duplicate(Problem::new(why, advice))
     }
 
     /// A row that the repetition changed in a table that the original had changed. Replacing the original's rows changes nothing.

@@ -1,10 +1,12 @@
 //! Evaluates whether a program has recovered, from the events on its connections. All times are milliseconds since the exam started.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
 
+use crate::exam::activities::{Activities, Activity, Regularity};
 use crate::exam::commits::{Answer, History, SentTransaction};
-use crate::exam::regular_writes::RegularWrites;
-use crate::exam::{Transaction, TrialMetrics, TrialReport, WireEvent, WriteEffect};
+use crate::exam::stalled::{SESSION_STATE, Stalled};
+use crate::exam::{Problem, Transaction, TrialMetrics, TrialReport, WireEvent, WriteEffect};
 use crate::model::NodeName;
 use crate::model::basics::text::{count_with_noun, format_micros, joined, singular_or_plural};
 use crate::model::work::exam::{Grade, Trial};
@@ -19,6 +21,8 @@ const LASTING_LISTEN_MS: u64 = 1_000;
 const READ_ONLY: &str = "25006";
 /// `undefined_table`.
 const UNDEFINED_TABLE: &str = "42P01";
+/// The errors of a session that has lost its `search_path` or its prepared statements: a missing table, function, type, schema or statement.
+const MISSING_OBJECT: [&str; 5] = [UNDEFINED_TABLE, "42883", "42704", "3F000", "26000"];
 /// How many transactions of the healthy cluster are kept at least, and how many in all at most.
 const BASELINE_TRANSACTIONS: usize = 2_000;
 const MAX_TRANSACTIONS: usize = 50_000;
@@ -40,14 +44,16 @@ pub struct Evidence {
     pub has_transactions: bool,
     /// The time and the node of its last commit.
     pub committed: Option<(u64, NodeName)>,
-    /// When it last read from each node, and which queries it has run there.
-    pub reads: BTreeMap<NodeName, (u64, BTreeSet<u64>)>,
+    /// When it last read from each node.
+    pub reads: BTreeMap<NodeName, u64>,
+    /// The nodes and databases that it has logged in to.
+    pub logins: BTreeSet<(NodeName, String)>,
     /// How often each SQLSTATE occurred since the last fault started.
     pub errors: BTreeMap<String, u64>,
     /// Its transactions on the healthy cluster, and those of the current trial.
     pub history: History,
     connections: BTreeMap<u64, ObservedConnection>,
-    regular_writes: RegularWrites,
+    activities: Activities,
     /// The errors that it had before the first fault: SQLSTATE and statement.
     usual_errors: HashSet<(String, u64)>,
     phase: Phase,
@@ -82,17 +88,43 @@ struct TrialFault {
     node: Option<NodeName>,
     /// The length of the history at that time.
     baseline: usize,
-    /// The queries that ran on a standby, until one of them has succeeded again on any node.
-    reads: BTreeSet<u64>,
-    /// The regularly written tables, each until it is written again.
-    tables: BTreeSet<String>,
+    stalled: Stalled,
     channels: BTreeSet<String>,
     ready: Option<u64>,
+    /// The primary from then on, and how it became that.
+    primary: Option<(NodeName, Takeover)>,
+    /// Whether that primary has answered the program.
+    has_reached_primary: bool,
     recovered: Option<u64>,
     refused: Option<(u64, NodeName)>,
-    misses_table: bool,
+    /// The SQLSTATEs that it has answered with, other than the usual ones.
+    new_errors: BTreeSet<String>,
+    unanswered_commits: usize,
     /// The first statement of the withheld transaction, until it is committed again.
     withheld: Option<u64>,
+}
+
+/// Which server is the primary after a fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Takeover {
+    /// The same as before.
+    None,
+    /// One of its standbys.
+    Standby,
+    /// The primary of another group, which has tables of its own.
+    OtherGroup,
+}
+
+impl TrialFault {
+    fn is_new_primary(&self, node: &NodeName) -> bool {
+        self.primary.as_ref().is_some_and(|(primary, _)| primary == node)
+    }
+
+    /// The new primary, if it took over in this way.
+    fn primary_by(&self, takeover: Takeover) -> Option<&NodeName> {
+        let (primary, how) = self.primary.as_ref()?;
+        (*how == takeover).then_some(primary)
+    }
 }
 
 fn format_ms(ms: u64) -> String {
@@ -111,17 +143,21 @@ impl Evidence {
         let connection = self.connections.entry(connection_id).or_insert_with(new);
         match event {
             WireEvent::Opened => self.opened += 1,
+            WireEvent::Login(database) => drop(self.logins.insert((node.clone(), database))),
             WireEvent::RequestSent => connection.waits_since = connection.waits_since.or(Some(now)),
-            WireEvent::Answered => (connection.waits_since, self.needs_encryption) = (None, Some(false)),
-            WireEvent::Read(query) => {
-                let (at, queries) = self.reads.entry(node.clone()).or_default();
-                *at = now;
-                queries.insert(query);
-                if self.fault.ready.is_some() && self.fault.reads.contains(&query) {
-                    self.fault.reads.clear();
-                }
+            WireEvent::Answered => {
+                connection.waits_since = None;
+                self.needs_encryption = Some(false);
+                self.fault.has_reached_primary |= self.fault.is_new_primary(node);
             }
-            WireEvent::Altered => self.altered = Some(now),
+            WireEvent::Read(shape, text) => {
+                self.reads.insert(node.clone(), now);
+                self.record_activity(now, Activity::Statement(shape), &text, node);
+            }
+            WireEvent::Altered => {
+                self.altered = Some(now);
+                self.activities.migrated_at = now;
+            }
             WireEvent::Listen(channel) => drop(connection.channels.entry(channel).or_insert(now)),
             WireEvent::Unlisten(which) => {
                 connection.channels.retain(|channel, _| which.as_ref().is_some_and(|which| which != channel));
@@ -133,10 +169,12 @@ impl Evidence {
                 self.remember(transaction, node, Answer::Acknowledged);
             }
             WireEvent::Withheld(transaction) => {
+                self.fault.unanswered_commits += 1;
                 self.fault.withheld = transaction.statements.first().map(|first| first.hash);
                 self.remember(transaction, node, Answer::Withheld);
             }
             WireEvent::Unanswered(transaction) => self.remember(transaction, node, Answer::Missing),
+            WireEvent::CommitUnanswered => self.fault.unanswered_commits += 1,
             WireEvent::Error(state, statement) => {
                 self.needs_encryption = Some(false);
                 *self.errors.entry(state.clone()).or_default() += 1;
@@ -144,7 +182,9 @@ impl Evidence {
                 if self.phase == Phase::Start {
                     self.usual_errors.insert(error);
                 } else if !self.usual_errors.contains(&error) {
-                    self.fault.misses_table |= error.0 == UNDEFINED_TABLE;
+                    if self.fault.is_new_primary(node) {
+                        self.fault.new_errors.insert(error.0.clone());
+                    }
                     if error.0 == READ_ONLY {
                         connection.refused_since.get_or_insert(now);
                         self.fault.refused = Some((now, node.clone()));
@@ -177,35 +217,53 @@ impl Evidence {
         self.effect = self.effect.max(transaction.effect);
         fault.recovered = fault.recovered.or(fault.ready.map(|_| now));
         fault.withheld.take_if(|withheld| transaction.statements.iter().any(|one| one.hash == *withheld));
-        for table in transaction.tables().collect::<BTreeSet<_>>() {
-            match self.phase {
-                Phase::Start | Phase::Healthy => self.regular_writes.record(now, table),
-                Phase::Fault if fault.ready.is_some() => drop(fault.tables.remove(table)),
-                Phase::Fault | Phase::Repair => {}
+
+        // Each counts once, however often the transaction has it.
+        let mut activities = BTreeMap::new();
+        for statement in &transaction.statements {
+            activities.insert(Activity::Statement(statement.shape), &statement.text);
+            for table in &statement.tables {
+                activities.insert(Activity::Table(table.clone()), &statement.text);
+            }
+            for table in &statement.changed_tables {
+                activities.insert(Activity::Change(statement.shape, table.clone()), &statement.text);
             }
         }
+        for (activity, text) in activities {
+            self.record_activity(now, activity, text, node);
+        }
+    }
+
+    fn record_activity(&mut self, now: u64, activity: Activity, text: &Arc<str>, node: &NodeName) {
+        if self.phase == Phase::Fault && self.fault.ready.is_some() {
+            self.fault.stalled.record(&activity);
+        }
+        self.activities.record(now, activity, text, node);
+    }
+
+    /// Whether the program has met no fault yet.
+    pub fn is_before_first_fault(&self) -> bool {
+        self.phase == Phase::Start
     }
 
     /// The cluster is healthy, and the next trial begins. Retries after the last fault are not the program's usual behaviour.
     pub fn start_trial(&mut self, now: u64) {
         if matches!(self.phase, Phase::Fault | Phase::Repair) {
             self.history.0.truncate(self.fault.baseline);
-            self.regular_writes.resume(now);
+            self.activities.resume(now);
             self.phase = Phase::Healthy;
         }
     }
 
-    /// Records what the program does before a fault on this node: all that must recover within `limit_ms`. `read_standby` is one that it reads from.
-    pub fn start_fault(&mut self, now: u64, node: &NodeName, read_standby: Option<&NodeName>, limit_ms: u64) {
-        let reads = read_standby.and_then(|standby| self.reads.get(standby));
+    /// Records what the program does before a fault on this node: all that must recover within `limit_ms`.
+    pub fn start_fault(&mut self, now: u64, node: &NodeName, limit_ms: u64) {
         let channels = self.connections.values().flat_map(|connection| &connection.channels);
         let channels = channels.filter(|(_, since)| now >= **since + LASTING_LISTEN_MS);
         self.fault = TrialFault {
             at: now,
             node: Some(node.clone()),
             baseline: self.history.0.len(),
-            reads: reads.map(|(_, queries)| queries.clone()).unwrap_or_default(),
-            tables: self.regular_writes.tables(now, limit_ms),
+            stalled: Stalled::new(self.activities.interrupt(now, limit_ms)),
             channels: channels.map(|(channel, _)| channel.clone()).collect(),
             ..TrialFault::default()
         };
@@ -230,8 +288,9 @@ impl Evidence {
     }
 
     /// The cluster accepts writes again, at this node. The program's recovery time starts now.
-    pub fn record_cluster_writable(&mut self, now: u64, primary: &NodeName) {
+    pub fn record_cluster_writable(&mut self, now: u64, primary: &NodeName, takeover: Takeover) {
         self.fault.ready = Some(now);
+        self.fault.primary = Some((primary.clone(), takeover));
         self.fault.node.take_if(|failed| failed == primary);
         self.connections.values_mut().filter(|one| one.node == *primary).for_each(|one| one.refused_since = None);
     }
@@ -241,19 +300,31 @@ impl Evidence {
         let ready = self.fault.ready?;
         let metrics = self.trial_metrics(ready);
         let failure = match program_exit {
-            Some(how) => Some((format!("The program {how}"), "Catch the error, reconnect, and keep retrying.")),
-            None => self.failure_reason_and_advice(trial, now, limit_ms, &metrics),
+            Some(how) => {
+                Some(Problem::new(format!("The program {how}"), "Catch the error, reconnect, and keep retrying."))
+            }
+            None => self.find_failure(trial, now, limit_ms, &metrics),
         };
         let steady_ms = if self.fault.withheld.is_some() { RETRY_MS } else { STEADY_MS };
-        let is_steady = failure.is_none() && self.fault.recovered.is_some_and(|at| now >= at + steady_ms);
-        if !is_steady && program_exit.is_none() && now < ready + limit_ms + STEADY_MS {
+        let is_steady = self.fault.recovered.is_some_and(|at| now >= at + steady_ms);
+        let has_recovered = is_steady && failure.is_none() && !self.fault.stalled.has(Regularity::Probable);
+        if !has_recovered && program_exit.is_none() && now < ready + limit_ms + STEADY_MS {
             return None;
         }
-        let (grade, why, advice) = match failure {
-            Some((why, advice)) => (Grade::Failed, why, advice.to_owned()),
-            None => (Grade::Passed, "Writes succeed again.".to_owned(), String::new()),
-        };
-        Some(TrialReport { trial, grade, why, advice, metrics })
+
+        let why = "Writes succeed again.".to_owned();
+        let mut report = TrialReport { trial, grade: Grade::Passed, why, advice: String::new(), metrics };
+        if let Some(Problem { why, advice }) = failure {
+            report.mark_failed(&why, &advice);
+        } else if let Some(Problem { why, advice }) = self.fault.stalled.describe_doubt(&format_ms(limit_ms)) {
+            report.mark_inconclusive(&why, &advice);
+        }
+        Some(report)
+    }
+
+    /// Names the statements that the last verdict says nothing about; None if there are none.
+    pub fn describe_seldom_statements(&self) -> Option<String> {
+        self.fault.stalled.describe_seldom_statements()
     }
 
     fn trial_metrics(&self, writable_at_ms: u64) -> TrialMetrics {
@@ -261,16 +332,18 @@ impl Evidence {
         let hangs = |one: &&ObservedConnection| {
             fault.node.as_ref() == Some(&one.node) && one.waits_since.is_some_and(|since| since <= writable_at_ms)
         };
-        TrialMetrics {
+        let mut metrics = TrialMetrics {
             outage_ms: writable_at_ms - fault.at,
             recovered_ms: fault.recovered.map(|at| at - writable_at_ms),
             errors: self.errors.clone(),
             stale_connections: self.refused_connections().count(),
             hanging_connections: self.connections.values().filter(hangs).count(),
-            stalled_tables: fault.tables.iter().cloned().collect(),
+            unanswered_commits: fault.unanswered_commits,
             lost_channels: self.lost_channels(),
             ..TrialMetrics::default()
-        }
+        };
+        fault.stalled.add_to(&mut metrics);
+        metrics
     }
 
     /// A channel with a new name replaces an old one: some programs name a channel after their connection.
@@ -286,13 +359,7 @@ impl Evidence {
     }
 
     /// Why the program hasn't recovered by now, and what helps.
-    fn failure_reason_and_advice(
-        &self,
-        trial: Trial,
-        now: u64,
-        limit_ms: u64,
-        metrics: &TrialMetrics,
-    ) -> Option<(String, &'static str)> {
+    fn find_failure(&self, trial: Trial, now: u64, limit_ms: u64, metrics: &TrialMetrics) -> Option<Problem> {
         const ONLY_PRIMARIES: &str = "Set target_session_attrs=read-write (JDBC: targetServerType=primary), or close a connection \
                                       after SQLSTATE 25006. A ping doesn't help: a standby answers it.";
         let name = |node: &NodeName| {
@@ -302,50 +369,74 @@ impl Evidence {
             let kept = count_with_noun(metrics.stale_connections as u64, "connection");
             let (server, time) = (name(node), format_ms(now - since));
             let why = format!("The program kept {kept} to {server} for {time}. {node} refuses writes.");
-            return Some((why, ONLY_PRIMARIES));
+            return Some(Problem::new(why, ONLY_PRIMARIES));
         }
         if let Some((_, node)) = self.fault.refused.as_ref().filter(|(at, _)| now < at + STEADY_MS) {
             let why = format!("The program still sends writes to {}, which refuses them.", name(node));
-            return Some((why, ONLY_PRIMARIES));
+            return Some(Problem::new(why, ONLY_PRIMARIES));
         }
         let limit = format_ms(limit_ms);
         let is_late = metrics.recovered_ms.is_none_or(|ms| ms > limit_ms);
         if is_late || metrics.hanging_connections > 0 {
-            let advice = match trial {
-                _ if self.fault.misses_table => {
-                    "A table is missing on the new primary: --schema creates it on all of them."
-                }
-                Trial::Cut => "Set tcp_user_timeout and keepalives (JDBC: socketTimeout), and connect_timeout.",
-                Trial::Frozen => {
-                    "Set a client-side statement timeout (JDBC: socketTimeout), and set connect_timeout. \
-                     The kernel of a frozen server still answers keepalives."
-                }
-                _ => "Reconnect after an error, to the address that follows the primary or to a list of all hosts.",
-            };
             let writes = if is_late { "No write" } else { "Only some writes" };
-            return Some((
-                format!("{writes} succeeded within {limit}.{}", describe_hanging_connections(metrics)),
-                advice,
-            ));
+            let why = format!("{writes} succeeded within {limit}.{}", describe_hanging_connections(metrics));
+            return Some(self.explain_missing_writes(trial, why, metrics));
         }
-        if !metrics.stalled_tables.is_empty() {
-            let tables = joined(&metrics.stalled_tables, ", ");
-            let why = format!(
-                "The program wrote {tables} regularly before the fault, and not within {limit} after it. Other writes succeed."
-            );
-            return Some((why, "Every thread and worker must catch the error and reconnect."));
+        if let Some(problem) = self.fault.stalled.describe_failure(&limit, self.fault.primary_by(Takeover::Standby)) {
+            return Some(problem);
         }
         if !metrics.lost_channels.is_empty() {
             let channels = joined(&metrics.lost_channels, ", ");
             let why = format!(
                 "Writes succeed, but the program did not LISTEN on {channels} again within {limit}. It misses all notifications."
             );
-            return Some((why, "Check the listening connection regularly, and run LISTEN again after each reconnect."));
+            return Some(Problem::new(
+                why,
+                "Check the listening connection regularly, and run LISTEN again after each reconnect.",
+            ));
         }
-        (!self.fault.reads.is_empty()).then(|| {
-            let advice = "Let readers reconnect and accept any server: target_session_attrs=prefer-standby.";
-            (format!("Writes succeed, but no read did within {limit}."), advice)
-        })
+        None
+    }
+
+    /// Adds what the connections show to `why`, and the advice that follows from it, if any.
+    fn explain_missing_writes(&self, trial: Trial, why: String, metrics: &TrialMetrics) -> Problem {
+        const RECONNECT: &str =
+            "Reconnect after an error, to the address that follows the primary or to a list of all hosts.";
+        let fault = &self.fault;
+        if metrics.hanging_connections > 0 {
+            let advice = match trial {
+                Trial::Cut => "Set tcp_user_timeout and keepalives (JDBC: socketTimeout), and connect_timeout.",
+                Trial::Frozen => {
+                    "Set a client-side statement timeout (JDBC: socketTimeout), and set connect_timeout. \
+                     The kernel of a frozen server still answers keepalives."
+                }
+                _ => RECONNECT,
+            };
+            return Problem::new(why, advice);
+        }
+        if !fault.has_reached_primary {
+            // An attempt to connect to a server that is cut off never arrives, so it can't be seen.
+            let timeout =
+                if trial == Trial::Cut { " Set connect_timeout: the old primary doesn't answer." } else { "" };
+            return Problem::new(
+                format!("{why} The program did not reach the primary."),
+                format!("{RECONNECT}{timeout}"),
+            );
+        }
+        if fault.new_errors.is_empty() {
+            return Problem::new(format!("{why} The program reached the primary, and got no error there."), "");
+        }
+
+        let has_error = |state: &str| fault.new_errors.contains(state);
+        let advice = if has_error(UNDEFINED_TABLE) && fault.primary_by(Takeover::OtherGroup).is_some() {
+            "A table is missing on the new primary: --schema creates it on all of them."
+        } else if MISSING_OBJECT.into_iter().any(has_error) {
+            SESSION_STATE
+        } else {
+            ""
+        };
+        let errors = joined(&fault.new_errors, ", ");
+        Problem::new(format!("{why} The program reached the primary, and got SQLSTATE {errors} there."), advice)
     }
 }
 

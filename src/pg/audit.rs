@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use tokio_postgres::Row;
+use tokio_postgres::types::ToSql;
+
 use super::connect::PgConnection;
 use super::control::{Control, ControlError};
 use super::sql::{self, audit};
@@ -26,7 +29,18 @@ impl Audit<'_> {
 
     /// Leaves the database as it was before [`Self::install`].
     pub async fn remove(&self) -> Result<(), ControlError> {
-        self.execute(audit::REMOVE).await
+        self.execute(&audit::remove()).await
+    }
+
+    /// Whether changes are recorded in this database.
+    pub async fn is_installed(&self) -> Result<bool, ControlError> {
+        Ok(!self.query(audit::IS_INSTALLED, &[]).await?.is_empty())
+    }
+
+    /// The table and the name of each column whose changes are recorded.
+    pub async fn columns(&self) -> Result<Vec<(String, String)>, ControlError> {
+        let rows = self.query(audit::COLUMNS, &[]).await?;
+        rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
     }
 
     /// Waits until the server's subscribers have its changes, for 10 s at most.
@@ -36,7 +50,7 @@ impl Audit<'_> {
 
     /// What the statements with these IDs have committed on this server, in order.
     pub async fn read_changes(&self, statements: &[String]) -> Result<Vec<RowChanges>, ControlError> {
-        let read = |row: &tokio_postgres::Row| {
+        let read = |row: &Row| {
             let operation = match row.try_get(2)? {
                 "INSERT" => Operation::Insert,
                 "UPDATE" => Operation::Update,
@@ -49,11 +63,16 @@ impl Audit<'_> {
                 operation,
                 old: row.try_get(3)?,
                 new: row.try_get(4)?,
-                generated: row.try_get(5)?,
+                epoch_seconds: row.try_get(5)?,
+                generated: row.try_get(6)?,
+                columns: row.try_get(7)?,
             })
         };
-        let work =
-            async { self.connect().await?.query(audit::CHANGES, &[&statements]).await?.iter().map(read).collect() };
+        self.query(audit::CHANGES, &[&statements]).await?.iter().map(read).collect()
+    }
+
+    async fn query(&self, query: &str, parameters: &[&(dyn ToSql + Sync)]) -> Result<Vec<Row>, ControlError> {
+        let work = async { Ok(self.connect().await?.query(query, parameters).await?) };
         tokio::time::timeout(TIMEOUT, work).await.unwrap_or(Err(ControlError::Timeout(TIMEOUT)))
     }
 

@@ -36,8 +36,11 @@ pub struct ProtocolTracker {
     pending: VecDeque<(Request, Statement)>,
     /// The writes of the open transaction.
     open: Option<Transaction>,
-    /// The writes whose commit has begun, until the server is ready again.
-    committing: Option<Transaction>,
+    /// The writes whose deferred trigger has fired. That means a commit, unless `SET CONSTRAINTS` was the cause: the next messages show which.
+    announced: Option<Transaction>,
+    /// The writes that a `COMMIT` has committed, until the server is ready again.
+    committed: Option<Transaction>,
+    is_in_transaction_block: bool,
     ends_with_commit_notice: bool,
     /// What has happened since the server was last ready.
     has_failed: bool,
@@ -62,6 +65,7 @@ fn split_c_string(bytes: &[u8]) -> (&[u8], &[u8]) {
 impl ProtocolTracker {
     /// Consumes bytes sent by the client.
     pub fn on_client_bytes(&mut self, mut bytes: &[u8]) -> Vec<WireEvent> {
+        let mut events = Vec::new();
         if !self.has_started && self.up.framer.is_at_boundary() && bytes.first() == Some(&HANDSHAKE) {
             self.was_denied = true;
         }
@@ -72,15 +76,19 @@ impl ProtocolTracker {
                     self.has_started = !self.wants_encryption;
                     // A cancel request gets no response, and drivers send it in the background.
                     let is_login = self.has_started && code != CANCEL;
-                    self.pending.extend(is_login.then(|| (Request::Sync, Statement::default())));
+                    if is_login {
+                        self.pending.push_back((Request::Sync, Statement::default()));
+                        events.push(WireEvent::Login(database_of_startup_message(&body)));
+                    }
                 }
                 None => self.on_client_message(kind, &body),
             }
         }
         let is_sending = self.has_started && self.up.framer.is_in_body();
-        Vec::from_iter(
-            (is_sending || self.wants_encryption || !self.pending.is_empty()).then_some(WireEvent::RequestSent),
-        )
+        if is_sending || self.wants_encryption || !self.pending.is_empty() {
+            events.push(WireEvent::RequestSent);
+        }
+        events
     }
 
     fn on_client_message(&mut self, kind: u8, body: &[u8]) {
@@ -131,6 +139,7 @@ impl ProtocolTracker {
                     drop(self.pending.pop_front_if(|(request, _)| *request == Request::Preparation));
                 }
                 b'C' | b'I' | b's' => {
+                    self.on_command_tag(split_c_string(&body).0);
                     let done = self.pending.pop_front_if(|(request, _)| *request == Request::Execute);
                     events.extend(done.into_iter().flat_map(|(_, statement)| statement.success_events()));
                 }
@@ -153,6 +162,22 @@ impl ProtocolTracker {
         events
     }
 
+    fn on_command_tag(&mut self, tag: &[u8]) {
+        match tag {
+            b"COMMIT" => {
+                let writes = merge(self.announced.take(), self.open.take());
+                self.committed = merge(self.committed.take(), writes);
+            }
+            b"ROLLBACK" => self.reopen_announced_writes(),
+            _ => {}
+        }
+    }
+
+    /// The deferred trigger has fired without a commit.
+    fn reopen_announced_writes(&mut self) {
+        self.open = merge(self.announced.take(), self.open.take());
+    }
+
     /// Whether the last message was the notice of a commit. It has flushed responses that a server otherwise sends only after the commit.
     pub fn is_committing(&self) -> bool {
         self.ends_with_commit_notice
@@ -164,7 +189,7 @@ impl ProtocolTracker {
         match notice.code.as_str() {
             audit::WROTE => self.record_write(&notice.message, notice.detail.unwrap_or_default()),
             audit::COMMITS => {
-                self.committing = merge(self.committing.take(), self.open.take());
+                self.announced = merge(self.announced.take(), self.open.take());
                 self.ends_with_commit_notice = true;
             }
             audit::ALTERED => events.push(WireEvent::Altered),
@@ -174,25 +199,34 @@ impl ProtocolTracker {
     }
 
     fn record_write(&mut self, message: &str, database: String) {
-        let mut words = message.splitn(3, ' ');
-        let [id, effect, table] = std::array::from_fn(|_| words.next().unwrap_or_default());
+        let mut words = message.splitn(4, ' ');
+        let [id, rank, persistence, table] = std::array::from_fn(|_| words.next().unwrap_or_default());
+        let effect = match rank {
+            "3" => WriteEffect::Insert,
+            "2" => WriteEffect::Modify,
+            "1" => WriteEffect::Refresh,
+            _ => WriteEffect::None,
+        };
+
         self.has_first_write |= self.open.is_none();
         let open = self.open.get_or_insert_with(|| Transaction { database, ..Transaction::default() });
-        open.effect = open.effect.max(match effect {
-            "2" => WriteEffect::Insert,
-            "1" => WriteEffect::Modify,
-            _ => WriteEffect::None,
-        });
+        open.effect = open.effect.max(effect);
+        open.has_unlogged_table |= persistence == "u";
         if open.statements.last().is_none_or(|last| last.id != id) {
-            let current = self.pending.front_mut().map(|(_, statement)| statement);
-            let (hash, shape) = current.map_or((0, 0), |statement| {
+            let mut write = WriteStatement { id: id.to_owned(), ..WriteStatement::default() };
+            if let Some((_, statement)) = self.pending.front_mut() {
                 statement.reads = false;
-                (DefaultHasher::finish(&statement.content), statement.shape)
-            });
-            open.statements.push(WriteStatement { id: id.to_owned(), hash, shape, tables: Vec::new() });
+                write.hash = DefaultHasher::finish(&statement.content);
+                write.shape = statement.shape;
+                write.text = statement.text.clone();
+            }
+            open.statements.push(write);
         }
-        if let Some(last) = open.statements.last_mut().filter(|last| last.tables.iter().all(|known| known != table)) {
-            last.tables.push(table.to_owned());
+
+        let Some(write) = open.statements.last_mut() else { return };
+        add_table(&mut write.tables, table);
+        if effect > WriteEffect::None {
+            add_table(&mut write.changed_tables, table);
         }
     }
 
@@ -207,7 +241,12 @@ impl ProtocolTracker {
 
     fn on_ready_for_query(&mut self, is_idle: bool, events: &mut Vec<WireEvent>) {
         self.skip_to_sync();
-        let (done, committed) = (self.pending.pop_front(), self.committing.take());
+        self.is_in_transaction_block = !is_idle;
+        if !is_idle {
+            self.reopen_announced_writes();
+        }
+        let done = self.pending.pop_front();
+        let committed = merge(self.committed.take(), self.announced.take());
         let has_first_write = std::mem::take(&mut self.has_first_write);
         self.open.take_if(|_| is_idle);
         if !std::mem::take(&mut self.has_failed) {
@@ -220,15 +259,51 @@ impl ProtocolTracker {
     /// The connection has closed: reports the writes whose outcome the client doesn't know.
     pub fn on_connection_closed(&mut self) -> Vec<WireEvent> {
         let mut events = Vec::from_iter((self.was_denied && !self.has_started).then_some(WireEvent::NeedsEncryption));
-        events.extend([self.committing.take(), self.open.take()].into_iter().flatten().map(WireEvent::Unanswered));
+        events.extend(std::iter::repeat_n(WireEvent::CommitUnanswered, self.count_requested_commits()));
+        let committing = merge(self.committed.take(), self.announced.take());
+        events.extend([committing, self.open.take()].into_iter().flatten().map(WireEvent::Unanswered));
         events
     }
+
+    /// How many commits of writes the pending requests ask for.
+    fn count_requested_commits(&mut self) -> usize {
+        let mut has_writes = self.open.is_some() || self.announced.is_some() || self.committed.is_some();
+        let mut is_in_block = self.is_in_transaction_block;
+        let mut count = 0;
+        for (request, statement) in self.pending.drain(..) {
+            if request == Request::Preparation {
+                continue;
+            }
+            has_writes |= statement.seems_to_write;
+            is_in_block = (is_in_block || statement.begins) && !statement.commits;
+            if has_writes && !is_in_block && request != Request::Execute {
+                count += 1;
+                has_writes = false;
+            }
+        }
+        count
+    }
+}
+
+fn add_table(tables: &mut Vec<String>, table: &str) {
+    if tables.iter().all(|known| known != table) {
+        tables.push(table.to_owned());
+    }
+}
+
+/// A startup message has pairs of a name and a value. The database defaults to the user's name.
+fn database_of_startup_message(body: &[u8]) -> String {
+    let words: Vec<&[u8]> = body.split(|byte| *byte == 0).collect();
+    let value = |name: &[u8]| words.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1]);
+    let database = value(b"database").or_else(|| value(b"user")).unwrap_or_default();
+    String::from_utf8_lossy(database).into_owned()
 }
 
 /// A request may commit several times, as a procedure can. The client gets one answer for all.
 fn merge(first: Option<Transaction>, second: Option<Transaction>) -> Option<Transaction> {
     first.into_iter().chain(second).reduce(|mut all, next| {
         all.effect = all.effect.max(next.effect);
+        all.has_unlogged_table |= next.has_unlogged_table;
         all.statements.extend(next.statements);
         all.statements.dedup_by(|next, last| next.id == last.id);
         all
@@ -279,7 +354,7 @@ impl MessageReader {
         }
         let message = self.current.as_mut()?;
         let piece = self.framer.consume_body(bytes);
-        if forward.is_none() || b"NEZ".contains(&message.kind) {
+        if forward.is_none() || b"CNEZ".contains(&message.kind) {
             message.body.extend(piece);
         }
         if let Some(forward) = forward.filter(|_| message.kind != b'N') {

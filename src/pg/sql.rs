@@ -421,13 +421,23 @@ pub(super) const INSERT_POSITION: &str = "SELECT pg_current_wal_insert_lsn()";
 /// More rights for programs that have a cluster of their own: their tests create schemas, databases and extensions.
 pub const OWN_CLUSTER: [&str; 2] =
     ["GRANT CREATE ON DATABASE lab TO replab_lesson", "ALTER ROLE replab_lesson CREATEDB CREATEROLE"];
-/// Leaves programs no connection: new ones get SQLSTATE 53300, as from a server that is full.
-pub const NO_CONNECTIONS: [&str; 2] = [
-    "ALTER ROLE replab_lesson CONNECTION LIMIT 0",
-    "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE usename = 'replab_lesson'",
-];
-/// Reverts [`NO_CONNECTIONS`].
-pub const ANY_CONNECTIONS: &str = "ALTER ROLE replab_lesson CONNECTION LIMIT -1";
+/// For each role that a program may log in as, the statement that gives it this connection limit; with None, the limit that it has now.
+///
+/// With a limit of 0 new connections get SQLSTATE 53300, as from a server that is full. Superusers have no limit.
+pub fn select_connection_limit_statements(limit: Option<u32>) -> String {
+    let limit = limit.map_or("rolconnlimit".to_owned(), |limit| limit.to_string());
+    format!(
+        "SELECT format('ALTER ROLE %I CONNECTION LIMIT %s', rolname, {limit}) FROM pg_roles \
+         WHERE rolcanlogin AND NOT rolsuper AND rolname NOT IN ('{WRITER_ROLE}', '{REPL_ROLE}')"
+    )
+}
+/// Terminates the sessions of all roles but the lab's own.
+pub fn terminate_program_sessions() -> String {
+    format!(
+        "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity \
+         WHERE backend_type = 'client backend' AND usename NOT IN ('{CONTROL_ROLE}', '{WRITER_ROLE}', '{REPL_ROLE}')"
+    )
+}
 pub const CHECKPOINT: &str = "CHECKPOINT";
 /// The rows of each client as ranges of consecutive numbers (gaps and islands), in order.
 pub(super) const LEDGER: &str = "\

@@ -22,3 +22,8 @@ fn describe_file_type(kind: FileType) -> &'static str {
         _ => "a device",
     }
 }
+
+/// Whether a file's bytes begin as UTF-16 text does: with a byte order mark, or with an ASCII character in two bytes.
+pub fn is_utf16(bytes: &[u8]) -> bool {
+    matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..0x80, 0, ..] | [0, 1..0x80, ..])
+}

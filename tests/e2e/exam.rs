@@ -29,6 +29,11 @@ const SCHEMA: &str = "\u{feff}-- Aufträge\r\nCREATE TABLE keyed (n int PRIMARY 
 fn command(env: &TestEnv, options: &str, script: &str) -> Command {
     std::fs::write(env.path().join("schema.sql"), SCHEMA).unwrap();
     let mut command = env.replab(&["exam", "--schema", "schema.sql", "--outage", "3s", "--report", "exam.json"]);
+    // `--warm-up` may be given only once. Tests of the default say "default".
+    let options = match options.strip_suffix("--warm-up default") {
+        Some(others) => others.to_owned(),
+        None => format!("{options} --warm-up 1s"),
+    };
     command
         .args(options.split_whitespace())
         .args(["--", "timeout", "900", "sh", "-c", script])
@@ -120,7 +125,7 @@ fn application_that_gives_up_or_only_reads_fails() {
     assert!(report.trials[0].why.contains("ended with exit code 0"), "{report:?}");
     let picky = GOOD.replace("$REPLAB_STANDBY/lab", "$REPLAB_NODE_S1/lab?target_session_attrs=standby");
     let report = exam(&env, "--only promotion --recover 5s", &picky, 1);
-    assert!(report.trials[0].why.contains("no read"), "{report:?}");
+    assert!(report.trials[0].why.contains("`table keyed` no longer runs"), "{report:?}");
 }
 
 /// It asks for encryption first, as pgx does; then it migrates for a while, and then it writes seldom, by a function.
@@ -146,7 +151,11 @@ fn unexaminable_application_fails_no_trial() {
         ("echo no config; exit 3", "ended with exit code 3. It printed:\nno config"),
         ("sleep 600", "did not connect"),
         (&format!("psql -X postgresql://{other}/lab"), &format!("connects to {other}")),
-        ("while psql -Xc 'TABLE loose'; do :; done", "wrote nothing"),
+        (
+            "while psql -Xc 'TABLE loose'; do :; done",
+            "wrote nothing to a table within 3.0 s (--start). It connected to the database lab on p.",
+        ),
+        ("while psql -X postgres -c 'SELECT 1'; do :; done", "database postgres on p, where the exam sees no writes"),
         ("while :; do psql -Xc 'INSERT INTO absent VALUES (1)'; done", "42P01"),
         ("psql -X sslmode=require", "sslmode=disable"),
     ] {

@@ -6,7 +6,7 @@ use replab::model::work::exam::Grade;
 use super::exam::{exam, read};
 use crate::support::env::{Backend, TestEnv};
 
-const PSQL: &str = r#"q() { psql -XqAt -v ON_ERROR_STOP=1 "$@"; }"#;
+pub(super) const PSQL: &str = r#"q() { psql -XqAt -v ON_ERROR_STOP=1 "$@"; }"#;
 const ORDERS: &str = "CREATE TABLE orders (id serial PRIMARY KEY, ref int)";
 const COUNT_ORDERS: &str = "SELECT count(*) FROM orders WHERE ref = $n";
 
@@ -21,7 +21,7 @@ fn retrying(setup: &str, write: &str, count: &str) -> String {
     )
 }
 
-fn only_trial(mut report: ExamReport) -> TrialReport {
+pub(super) fn only_trial(mut report: ExamReport) -> TrialReport {
     assert_eq!(report.trials.len(), 1, "{report:?}");
     report.trials.remove(0)
 }
@@ -29,6 +29,7 @@ fn only_trial(mut report: ExamReport) -> TrialReport {
 fn assert_duplicated(env: &TestEnv, options: &str, script: &str) {
     let trial = only_trial(exam(env, options, script, 1));
     assert_eq!((trial.metrics.duplicated_commits, read(env, "count").trim()), (1, "2"), "{script}: {trial:?}");
+    assert_eq!((trial.metrics.unanswered_commits, trial.metrics.unknown_commits), (1, 1), "{script}: {trial:?}");
     std::fs::remove_file(env.path().join("count")).unwrap();
 }
 
@@ -197,6 +198,55 @@ fn unusable_check_is_a_usage_error_before_the_first_fault() {
         let report = exam(&env, "--check check.sql", script, 2);
         assert!(report.trials.is_empty() && report.error.as_ref().unwrap().contains(text), "{report:?}");
     }
-    let missing = env.replab(&["exam", "--check", "absent.sql"]).current_dir(env.path()).args(["--", "true"]).output();
-    assert_eq!(missing.unwrap().status.code(), Some(2));
+}
+
+#[test]
+fn unreadable_check_is_refused_before_a_server_starts() {
+    let env = TestEnv::prepared(Backend::Process);
+    std::fs::write(env.path().join("large.sql"), "SELECT 1 WHERE false;\n".repeat(50_000)).unwrap();
+    std::fs::write(env.path().join("wide.sql"), b"\xff\xfeS\0").unwrap();
+    for (file, text) in [("absent.sql", "No such file"), ("large.sql", "1 MB at most"), ("wide.sql", "UTF-16")] {
+        let mut command = env.replab(&["exam", "--check", file]);
+        let output = command.args(["--", "true"]).current_dir(env.path()).output().unwrap();
+        assert!(
+            output.status.code() == Some(2) && String::from_utf8_lossy(&output.stderr).contains(text),
+            "{output:?}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn set_constraints_is_no_commit() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let write = r#"q -c BEGIN -c "INSERT INTO orders (ref) VALUES ($n)" -c "SET CONSTRAINTS ALL IMMEDIATE" -c COMMIT"#;
+    assert_duplicated(&env, "--only crash", &retrying(ORDERS, write, COUNT_ORDERS));
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn clean_check_settles_identical_writes() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let identical = "while :; do psql -Xqc 'INSERT INTO loose VALUES (1)'; sleep 0.1; done";
+    std::fs::write(env.path().join("check.sql"), "SELECT id FROM loose GROUP BY id HAVING count(*) > 1").unwrap();
+    let trial = only_trial(exam(&env, "--only crash --strict --check check.sql", identical, 0));
+    assert_eq!((trial.grade, trial.metrics.unknown_commits), (Grade::Passed, 1), "{trial:?}");
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn upsert_may_refresh_a_time_since_1970_or_an_ignored_column() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let upsert = |change: &str| {
+        let write = format!(r#"q -c "INSERT INTO orders VALUES ($n) ON CONFLICT (ref) DO UPDATE SET {change}""#);
+        let table = "CREATE TABLE orders (ref int PRIMARY KEY, version int DEFAULT 1, ms bigint DEFAULT extract(epoch FROM now()) * 1000)";
+        retrying(table, &write, COUNT_ORDERS)
+    };
+    let trial = only_trial(exam(&env, "--only disconnect --strict", &upsert("ms = excluded.ms"), 0));
+    assert_eq!(trial.metrics.sent_again, Some(1), "{trial:?}");
+
+    let counts = upsert("version = orders.version + 1");
+    assert!(only_trial(exam(&env, "--only disconnect", &counts, 1)).advice.contains("--ignore-column"));
+    exam(&env, "--only disconnect --strict --ignore-column orders.version", &counts, 0);
+    assert!(exam(&env, "--ignore-column verison", &counts, 2).error.unwrap().contains("no such column"));
 }

@@ -15,6 +15,8 @@ use tokio_postgres::{Client, Error, NoTls, SimpleQueryMessage};
 
 use crate::support::env::{Backend, TestEnv, block_on};
 
+mod threads;
+
 const SCHEMA: &str = "
     CREATE TABLE orders (id serial PRIMARY KEY, ref int, note text, at timestamptz DEFAULT now());
     CREATE TABLE lines (order_id int REFERENCES orders ON DELETE CASCADE, item text);
@@ -319,7 +321,7 @@ fn examine(backend: Backend, seed: u64, trials: &[&'static str]) -> String {
     let (env, program, tally) = (TestEnv::prepared(backend), Program::generate(seed, trials), Tally::default());
     std::fs::write(env.path().join("wait.sql"), WAIT_FOR_COUNTS).unwrap();
     let mut command = env.replab(&["exam", "--json", "--start", "60s", "--check", "wait.sql", "--only", program.trial]);
-    command.args(["--", "sh", "-c", HAND_OVER]);
+    command.args(["--warm-up", "1s", "--", "sh", "-c", HAND_OVER]);
     command.current_dir(env.path()).stdin(Stdio::null());
     let url_file = env.path().join("url");
     let output = block_on(async {
@@ -333,7 +335,11 @@ fn examine(backend: Backend, seed: u64, trials: &[&'static str]) -> String {
         String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat())
     );
     let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect(&context);
-    let grade = report["trials"][0]["grade"].as_str().expect(&context).to_owned();
+    let mut grade = report["trials"][0]["grade"].as_str().expect(&context).to_owned();
+    // The query of `--check` checks nothing here, so a trial that it has settled is still open.
+    if grade == "passed" && program.trial != "restart" && report["trials"][0]["sent_again"].is_null() {
+        "inconclusive".clone_into(&mut grade);
+    }
     let expected = if tally.wrong.into_inner() > 0 { "failed" } else { "passed" };
     assert!(grade == expected || grade == "inconclusive", "plain SQL says {expected}. {context}");
     assert!(
@@ -345,11 +351,14 @@ fn examine(backend: Backend, seed: u64, trials: &[&'static str]) -> String {
     grade
 }
 
-/// Examines the programs of these seeds, or of `REPLAB_SEEDS=7..9`. An exam mostly waits, so three run at a time, or `RUST_TEST_THREADS`.
 fn assert_verdicts_match_sql(backend: Backend, seeds: std::ops::Range<u64>, trials: &[&'static str]) {
-    if !backend.is_available() {
-        return;
+    if backend.is_available() {
+        examine_seeds(seeds, |seed| examine(backend, seed, trials));
     }
+}
+
+/// Examines the programs of these seeds, or of `REPLAB_SEEDS=7..9`. An exam mostly waits, so three run at a time, or `RUST_TEST_THREADS`.
+fn examine_seeds(seeds: std::ops::Range<u64>, examine: impl Fn(u64) -> String + Sync) {
     let seeds = std::env::var("REPLAB_SEEDS").map_or(seeds, |text| {
         let (from, to) = text.split_once("..").expect("REPLAB_SEEDS is FROM..TO");
         from.parse().unwrap()..to.parse().unwrap()
@@ -358,7 +367,7 @@ fn assert_verdicts_match_sql(backend: Backend, seeds: std::ops::Range<u64>, tria
     let next = AtomicU64::new(seeds.start);
     let work = || {
         let own = std::iter::from_fn(|| Some(next.fetch_add(1, Ordering::Relaxed)).filter(|seed| seeds.contains(seed)));
-        own.map(|seed| examine(backend, seed, trials)).collect::<Vec<_>>()
+        own.map(&examine).collect::<Vec<_>>()
     };
     let grades: Vec<String> = std::thread::scope(|scope| {
         let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();

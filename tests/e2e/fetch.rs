@@ -239,7 +239,7 @@ fn an_ordinary_user_plays(path: &str, client: &str) {
     let junit = home.join("junit.xml").display().to_string();
     // Debian's wrapper of the hidden psql is still there.
     let shop = include_str!("../../assets/exam/shop.sh");
-    let exam = ["exam", "--only", "crash", "--report", &junit, "--", "sh", "-c", shop];
+    let exam = ["exam", "--only", "crash", "--warm-up", "1s", "--report", &junit, "--", "sh", "-c", shop];
     for (verb, is_first) in
         [(&exam[..], true), (&["play", "01", "--headless"], false), (&["play", "07", "--headless"], false)]
     {

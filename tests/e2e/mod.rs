@@ -12,6 +12,8 @@ mod engines;
 mod exam;
 mod exam_data;
 mod exam_programs;
+mod exam_recovery;
+mod exam_triggers;
 mod export;
 mod fetch;
 mod goals;

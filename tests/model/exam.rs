@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 use replab::exam::changes::{Operation, RowChanges};
 use replab::exam::commits::{Answer, History, SentTransaction};
-use replab::exam::evidence::Evidence;
+use replab::exam::evidence::{Evidence, Takeover};
 use replab::exam::{Transaction, TrialReport, WireEvent, WriteEffect, WriteStatement, plan_trials_with_pauses};
 use replab::model::commands::Command;
 use replab::model::commands::admit::check_admission;
@@ -13,7 +13,7 @@ use replab::model::work::exam::{DEFAULT_TRIAL_COUNT, Grade, TRIALS, Trial};
 use replab::pg::conversation::ProtocolTracker;
 
 /// The notices of the exam's triggers: a statement has inserted into t, and its transaction commits.
-const WROTE: &str = "<NCRL001\0M7/1 2 t\0Dlab\0";
+const WROTE: &str = "<NCRL001\0M7/1 3 p t\0Dlab\0";
 const COMMITS: &str = "<NCRL002\0";
 
 /// Follows messages such as `>Qtext` of the client and `<Ctag` of the server, in pieces of this many bytes.
@@ -45,6 +45,7 @@ fn follow(messages: &str, piece: usize) -> Vec<WireEvent> {
 #[test]
 fn wire_parser_finds_reads_commits_and_errors_at_any_chunking() {
     let open = format!(">QBEGIN|<CBEGIN|<ZT|>QSELECT buy() FROM t|{WROTE}|<CSELECT 1|<ZT");
+    let immediate = format!("{open}|>QSET CONSTRAINTS ALL IMMEDIATE|{COMMITS}|<CSET CONSTRAINTS|<ZT");
     for (messages, text) in [
         (">QSELECT 1|<NC00000\0Mhello\0|<CSELECT 1|<ZI", ""),
         (">QSELECT oid FROM pg_type|<CSELECT 1|<ZI", ""),
@@ -53,13 +54,24 @@ fn wire_parser_finds_reads_commits_and_errors_at_any_chunking() {
         (&format!(">P\0TABLE x|>B\0|>E|>S|<1|<2|{WROTE}|<s|{COMMITS}|<ZI"), "commit"),
         (">QINSERT INTO t VALUES (1)|<ESFEHLER\0C25006\0Mnur lesen\0|<ZI", "25006"),
         (&format!(">QINSERT INTO t VALUES (1); SELECT 1/0|{WROTE}|<CINSERT 0 1|<EC22012\0|<ZI"), "22012"),
-        (">QINSERT INTO t VALUES (1)", "waiting"),
+        (">QINSERT INTO t VALUES (1)", "asked waiting"),
+        (">P\0DELETE FROM t|>B\0|>E|>S", "asked waiting"),
+        (">QSELECT a FROM t FOR UPDATE", "waiting"),
+        (&format!("{open}|>QINSERT INTO t VALUES (1)"), "intransaction unanswered waiting"),
+        (&format!("{open}|>QCOMMIT"), "intransaction asked unanswered waiting"),
+        (&immediate, "intransaction unanswered"),
+        (&format!("{immediate}|>QCOMMIT|<CCOMMIT|<ZI"), "intransaction commit"),
+        (&format!("{immediate}|>QROLLBACK|<CROLLBACK|<ZI"), "intransaction"),
+        (
+            &format!("{open}|>QSET CONSTRAINTS ALL IMMEDIATE; ROLLBACK|{COMMITS}|<CSET CONSTRAINTS|<CROLLBACK|<ZI"),
+            "intransaction",
+        ),
         (">P\0SELECT 1|>DS|>H|<1|<t|<T", ""),
         (">P\0SELECT x|>DS|>H|<EC42703\0", "42703"),
         (">QCREATE TABLE t ()|<NCRL003\0|<CCREATE TABLE|<ZI", "altered"),
         (">QLISTEN \"a-b\"; UNLISTEN *|<CLISTEN|<CUNLISTEN|<ZI", "listen(\"a-b\") unlisten(none)"),
         (&open, "intransaction unanswered"),
-        (&format!("{open}|>QCOMMIT|{COMMITS}|<EC57P01\0"), "intransaction 57P01 unanswered waiting"),
+        (&format!("{open}|>QCOMMIT|{COMMITS}|<EC57P01\0"), "intransaction 57P01 asked unanswered waiting"),
         (&format!("{open}|>QROLLBACK|<CROLLBACK|<ZI"), "intransaction"),
         (&format!("{open}|>QCOMMIT|{COMMITS}|<EC40001\0|<ZI"), "intransaction 40001"),
         (&format!("{open}|>QCOMMIT AND CHAIN|{COMMITS}|<CCOMMIT|<ZT"), "intransaction commit"),
@@ -68,8 +80,9 @@ fn wire_parser_finds_reads_commits_and_errors_at_any_chunking() {
         let word = |seen: &WireEvent| match seen {
             WireEvent::RequestSent | WireEvent::Answered => None,
             WireEvent::Committed(_) => Some("commit".to_owned()),
-            WireEvent::Read(_) => Some("read".to_owned()),
+            WireEvent::Read(..) => Some("read".to_owned()),
             WireEvent::Unanswered(_) => Some("unanswered".to_owned()),
+            WireEvent::CommitUnanswered => Some("asked".to_owned()),
             WireEvent::Error(state, _) => Some(state.clone()),
             other => Some(format!("{other:?}").to_lowercase()),
         };
@@ -132,20 +145,50 @@ fn a_seed_gives_each_default_trial_once_in_its_released_order() {
     );
 }
 
-fn commit_to(table: &str) -> WireEvent {
-    let statement = WriteStatement { tables: vec![table.to_owned()], ..WriteStatement::default() };
+/// The commit of one statement, which has a shape of its own for each `text`.
+fn commit_of(text: &str, table: &str, changes_rows: bool) -> WireEvent {
+    let tables = vec![table.to_owned()];
+    let statement = WriteStatement {
+        shape: text.bytes().map(u64::from).sum(),
+        text: text.into(),
+        changed_tables: if changes_rows { tables.clone() } else { Vec::new() },
+        tables,
+        ..WriteStatement::default()
+    };
     WireEvent::Committed(Transaction { statements: vec![statement], ..Transaction::default() })
 }
 
+/// The time in milliseconds, the connection, and the event.
+type TimedEvent = (u64, u64, WireEvent);
+
 /// p fails at 2 s, and s2 is ready at 3 s. The program has 5 s. Connection 0 goes to p, and 1 to s2.
+fn verdict_on(events: &[TimedEvent], takeover: Takeover) -> TrialReport {
+    let nodes = ["p", "s2"].map(|name| name.parse().unwrap());
+    let mut evidence = Evidence::default();
+    let report = (0..12_000).step_by(100).find_map(|now| {
+        match now {
+            2_000 => evidence.start_fault(now, &nodes[0], 5_000),
+            3_000 => evidence.record_cluster_writable(now, &nodes[1], takeover),
+            _ => {}
+        }
+        for (_, number, event) in events.iter().filter(|(at, ..)| *at == now) {
+            evidence.record_wire_event(now, *number, &nodes[*number as usize], event.clone());
+        }
+        evidence.verdict(Trial::Crash, now, 5_000, None)
+    });
+    report.expect("a verdict")
+}
+
+fn commit(at: u64) -> TimedEvent {
+    (at, 1, commit_of("insert", "t", true))
+}
+
 #[test]
 fn recovery_is_evaluated_from_connection_events() {
     use Grade::{Failed, Passed};
-    let (commit, refused) = (|at| (at, 1, commit_to("t")), |at| (at, 0, WireEvent::Error("25006".to_owned(), 9)));
-    let regular = |table| [100, 700, 1_300, 1_900].map(|at| (at, 0, commit_to(table))).to_vec();
+    let refused = |at| (at, 0, WireEvent::Error("25006".to_owned(), 9));
     let listen = |at, connection, channel: &str| (at, connection, WireEvent::Listen(channel.to_owned()));
-    let read = |at, query| (at, 1, WireEvent::Read(query));
-    for (seen, grade, why) in [
+    for (events, grade, why) in [
         (vec![commit(3_200)], Passed, "Writes succeed again."),
         (vec![commit(8_100)], Failed, "No write succeeded within 5"),
         (vec![(2_100, 0, WireEvent::RequestSent), commit(3_200)], Failed, "1 connection still waits"),
@@ -153,42 +196,102 @@ fn recovery_is_evaluated_from_connection_events() {
         (vec![refused(500), refused(2_500), commit(3_200)], Passed, "again"),
         (vec![refused(2_500), commit(3_200), (5_000, 0, WireEvent::Closed)], Passed, "again"),
         (vec![refused(8_900), (8_900, 0, WireEvent::Closed)], Failed, "still sends writes"),
-        (vec![read(0, 5), commit(3_200), read(3_200, 6)], Failed, "no read"),
-        (vec![read(0, 5), commit(3_200), read(6_000, 5)], Passed, "again"),
-        ([regular("invoices"), vec![commit(3_200)]].concat(), Failed, "wrote invoices regularly"),
-        ([regular("invoices"), vec![commit(3_200), (7_000, 1, commit_to("invoices"))]].concat(), Passed, "again"),
-        (
-            [[100, 200, 300].map(|at| (at, 0, commit_to("seeds"))).to_vec(), vec![commit(3_200)]].concat(),
-            Passed,
-            "again",
-        ),
         (vec![listen(0, 0, "jobs"), commit(3_200)], Failed, "LISTEN on jobs"),
         (vec![listen(0, 0, "jobs"), commit(3_200), listen(6_000, 1, "jobs")], Passed, "again"),
         (vec![listen(0, 0, "jobs"), (500, 0, WireEvent::Unlisten(None)), commit(3_200)], Passed, "again"),
     ] {
-        let (nodes, mut evidence) = (["p", "s2"].map(|name| name.parse().unwrap()), Evidence::default());
-        let report = (0..12_000).step_by(100).find_map(|now| {
-            match now {
-                2_000 => evidence.start_fault(now, &nodes[0], Some(&nodes[1]), 5_000),
-                3_000 => evidence.record_cluster_writable(now, &nodes[1]),
-                _ => {}
-            }
-            for (_, number, seen) in seen.iter().filter(|(at, ..)| *at == now) {
-                evidence.record_wire_event(now, *number, &nodes[*number as usize], seen.clone());
-            }
-            evidence.verdict(Trial::Crash, now, 5_000, None)
-        });
-        assert!(
-            report.as_ref().is_some_and(|report| report.grade == grade && report.why.contains(why)),
-            "{seen:?}: {report:?}"
-        );
+        let report = verdict_on(&events, Takeover::Standby);
+        assert!(report.grade == grade && report.why.contains(why), "{events:?}: {report:?}");
     }
 }
+
+#[test]
+fn each_regular_statement_must_resume() {
+    use Grade::{Failed, Inconclusive, Passed};
+    const REGULAR: &[u64] = &[100, 700, 1_300, 1_900];
+    let claim = |table, changes_rows| commit_of("claim", table, changes_rows);
+    let read = |shape| WireEvent::Read(shape, "report".into());
+    for (times, connection, before, after, grade, text) in [
+        (REGULAR, 0, claim("jobs", true), Some(claim("jobs", true)), Passed, "again"),
+        (REGULAR, 0, claim("jobs", true), None, Failed, "`claim` no longer runs Every thread"),
+        (REGULAR, 0, claim("t", true), None, Failed, "`claim` no longer runs"),
+        (
+            REGULAR,
+            0,
+            claim("jobs", true),
+            Some(claim("jobs", false)),
+            Failed,
+            "no longer changes a row of jobs Look for",
+        ),
+        (REGULAR, 0, claim("jobs", false), Some(claim("jobs", false)), Passed, "again"),
+        (
+            REGULAR,
+            0,
+            claim("a.jobs", true),
+            Some(claim("jobs", true)),
+            Failed,
+            "changes jobs, instead of a.jobs A new connection",
+        ),
+        (REGULAR, 0, read(5), Some(read(6)), Failed, "`report` no longer runs Every thread"),
+        (REGULAR, 1, read(5), None, Failed, "`report` no longer runs Let readers"),
+        (REGULAR, 1, read(5), Some(read(5)), Passed, "again"),
+        (&[100, 1_900], 0, claim("jobs", true), None, Inconclusive, "- `claim` Raise --warm-up"),
+        (&[100, 1_900], 0, claim("jobs", true), Some(claim("jobs", true)), Passed, "again"),
+    ] {
+        let mut events: Vec<TimedEvent> = times.iter().map(|at| (*at, connection, before.clone())).collect();
+        events.push(commit(3_200));
+        events.extend(after.map(|event| (7_000, 1, event)));
+        let report = verdict_on(&events, Takeover::Standby);
+        let said = format!("{} {}", report.why, report.advice);
+        assert!(report.grade == grade && said.contains(text), "{events:?}: {report:?}");
+        assert_eq!(report.metrics.stalled_statements.is_empty(), grade != Failed, "{report:?}");
+    }
+}
+
+#[test]
+fn setup_statements_are_named_and_fail_no_trial() {
+    let mut events = Vec::from([100, 200, 300, 400].map(|at| (at, 0, commit_of("seed", "prices", true))));
+    events.push(commit(3_200));
+    let report = verdict_on(&events, Takeover::Standby);
+    assert_eq!((report.grade, report.metrics.seldom_statements), (Grade::Passed, vec!["seed".to_owned()]));
+}
+
+#[test]
+fn a_table_that_changing_statements_write_must_be_written_again() {
+    let writes = [(100, "a"), (700, "b"), (1_300, "c"), (1_900, "d")];
+    let mut events = Vec::from(writes.map(|(at, text)| (at, 0, commit_of(text, "invoices", true))));
+    events.push(commit(3_200));
+    let report = verdict_on(&events, Takeover::Standby);
+    assert_eq!((report.grade, report.metrics.stalled_tables), (Grade::Failed, vec!["invoices".to_owned()]));
+}
+
+#[test]
+fn advice_follows_from_the_errors_on_the_new_primary() {
+    let answered = (3_100, 1, WireEvent::Answered);
+    let error = |state: &str| vec![answered.clone(), (3_200, 1, WireEvent::Error(state.to_owned(), 1))];
+    for (events, takeover, advice) in [
+        (Vec::new(), Takeover::Standby, "Reconnect after"),
+        (error("42P01"), Takeover::OtherGroup, "A table is"),
+        (error("42P01"), Takeover::Standby, "A new connection"),
+        (error("26000"), Takeover::None, "A new connection"),
+        (error("23505"), Takeover::Standby, ""),
+        (vec![answered.clone()], Takeover::Standby, ""),
+    ] {
+        let report = verdict_on(&events, takeover);
+        let is_expected = report.advice.starts_with(advice) && report.advice.is_empty() == advice.is_empty();
+        assert!(report.grade == Grade::Failed && is_expected, "{events:?}: {report:?}");
+    }
+}
+
+/// The time of every recorded change, in seconds since 1970.
+const NOW: i64 = 1_900_000_000;
 
 /// Evaluates transactions, which `|` separates. `?` marks the one whose answer is withheld, and `!` one that was rolled back.
 ///
 /// A statement is a letter for its shape, a number for its values, and its change of a table with a serial key: `a1 OLD>NEW`.
-fn evaluate(transactions: &str) -> TrialReport {
+/// The columns are `id`, `item` and `extra`.
+fn evaluate(transactions: &str, ignored_columns: &[&str], has_clean_check: bool) -> TrialReport {
+    let ignored_columns: Vec<String> = ignored_columns.iter().map(ToString::to_string).collect();
     let (mut history, mut recorded) = (History::default(), Vec::new());
     for (number, text) in transactions.split('|').map(str::trim).enumerate() {
         let answer = match &text[..1] {
@@ -203,18 +306,33 @@ fn evaluate(transactions: &str) -> TrialReport {
             let rows = |row: &str| Vec::from_iter((!row.is_empty()).then(|| format!("({row})")));
             let (old, new) = change.split_once('>').map(|(old, new)| (rows(old), rows(new))).unwrap();
             let operation = [Operation::Insert, Operation::Delete, Operation::Update][old.len() * (1 + new.len())];
-            let changes =
-                RowChanges { statement: id.clone(), table: "t".to_owned(), operation, old, new, generated: vec![true] };
+            let mut changes = RowChanges {
+                statement: id.clone(),
+                table: "t".to_owned(),
+                operation,
+                old,
+                new,
+                generated: vec![true],
+                columns: ["id", "item", "extra"].map(str::to_owned).into(),
+                epoch_seconds: NOW,
+            };
+            changes.mask_values(&ignored_columns);
             recorded.extend((answer != Answer::Missing).then_some(changes));
             let hash = shape * 1_000 + name[1..].parse::<u64>().unwrap();
-            transaction.statements.push(WriteStatement { id, hash, shape, tables: vec!["t".to_owned()] });
+            transaction.statements.push(WriteStatement {
+                id,
+                hash,
+                shape,
+                tables: vec!["t".to_owned()],
+                ..WriteStatement::default()
+            });
         }
         history.0.push(SentTransaction { transaction, node: "p".parse().unwrap(), answer });
     }
     let wanted: Vec<String> = history.statements_to_read().into_values().flatten().collect();
     recorded.retain(|changes| wanted.contains(&changes.statement));
     let mut report = TrialReport { grade: Grade::Passed, ..TrialReport::skipped(Trial::Crash, String::new()) };
-    history.evaluate(&recorded, &mut report);
+    history.evaluate(&recorded, has_clean_check, &mut report);
     report
 }
 
@@ -231,6 +349,13 @@ fn commits_are_evaluated_from_their_row_changes() {
         ("a1 1,0>1,5 | ?a2 2,0>2,5 | a3 2,5>2,10", Failed, "updated (2,5) to (2,10)"),
         (&format!("a1 >1,x,{t0} | ?a2 >2,y,{t0} | a2 2,y,{t0}>2,y,{t1}"), Passed, "sent 1 again"),
         (&format!("a1 >1,x,{t0} | ?a2 >2,y,{t0} | a2 2,y,{t0}>2,y,{t30}"), Failed, "changed twice"),
+        (
+            "a1 >1,x,1900000000000 | ?a2 >2,y,1900000000100 | a2 2,y,1900000000100>2,y,1900000002000",
+            Passed,
+            "sent 1 again",
+        ),
+        ("a1 >1,x,1900000000 | ?a2 >2,y,1900000001 | a3 >3,y,1900000003", Failed, "inserted twice"),
+        ("a1 >1,x,1800000000 | ?a2 >2,y,1800000000 | a2 2,y,1800000000>2,y,1800000005", Failed, "changed twice"),
         ("d1 >; a1 >1,x | ?d2 >; a2 >2,y | d2 2,y>; a2 >3,y", Passed, "sent 1 again"),
         ("d1 0,w>; a1 >2,x | ?d2 1,v>; a2 >3,y | d2 2,x>; a2 >4,y", Failed, "twice"),
         ("a1 1,7>1,0; b1 1,0>1,5 | ?a2 2,7>2,0; b2 2,0>2,5 | a2 2,5>2,0; b2 2,0>2,5", Passed, "sent 1 again"),
@@ -246,9 +371,27 @@ fn commits_are_evaluated_from_their_row_changes() {
         ("a1 >1,x; b1 >2,x | !a2 >3,y | a2 >4,y | b2 >5,y", Passed, ""),
         ("a1 >1,x; a2 >2,y | a3 >3,z; a4 >4,v; a5 >5,w | !a6 >6,u | a7 >7,s", Passed, ""),
     ] {
-        let report = evaluate(transactions);
+        let report = evaluate(transactions, &[], false);
         assert!(report.grade == grade && report.why.contains(why), "{transactions}: {report:?}");
     }
+}
+
+#[test]
+fn an_ignored_column_is_not_compared() {
+    let versions = "a1 >1,x,1 | ?a2 >2,y,1 | a2 2,y,1>2,y,2";
+    for name in ["extra", "t.extra", "public.T.Extra"] {
+        assert_eq!(evaluate(versions, &[name], false).grade, Grade::Passed, "{name}");
+    }
+    for name in ["item", "other.extra", "xtra"] {
+        let report = evaluate(versions, &[name], false);
+        assert!(report.grade == Grade::Failed && report.advice.contains("change of extra"), "{name}: {report:?}");
+    }
+}
+
+#[test]
+fn a_clean_check_settles_only_what_the_rows_leave_open() {
+    assert_eq!(evaluate("a1 >1,x | ?a1 >2,x | a1 >3,x", &[], true).grade, Grade::Passed);
+    assert_eq!(evaluate("a1 >1,x | ?a2 >2,y | a2 >3,y", &[], true).grade, Grade::Failed);
 }
 
 /// A lesson file must not point psql outside the lab, and a learner's typo is reported at once.

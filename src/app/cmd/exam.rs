@@ -73,7 +73,10 @@ pub async fn run(common: &GlobalOptions, args: ExamArgs) -> Result<u8> {
     let program = args.argv[0].clone();
     let (report, result) =
         watch::channel(ExamReport { replab_exam: 1, program, seed: args.seed, recover_ms, ..ExamReport::default() });
-    report.send_modify(|report| report.strict = args.strict);
+    report.send_modify(|report| {
+        report.strict = args.strict;
+        report.warm_up_ms = args.limits.warm_up.as_millis() as u64;
+    });
     let (headless, print_results) = (!(args.watch && is_interactive_terminal()), !common.json && !common.quiet);
     let cuts = plan.iter().any(|(trial, _)| *trial == Trial::Cut);
     let dir = paths::exam_outputs_dir()?;

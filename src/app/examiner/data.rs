@@ -7,24 +7,34 @@ use super::cluster::{LabHandle, find_node};
 use super::{ExamAbort, Examiner};
 use crate::cli::{UsageError, exit};
 use crate::exam::TrialReport;
-use crate::exam::changes::RowChanges;
+use crate::exam::changes::{RowChanges, is_column_name};
 use crate::exam::commits::History;
 use crate::model::basics::text::count_with_noun;
-use crate::model::{Node, NodeName};
+use crate::model::{Node, NodeName, escape_control_chars};
 use crate::pg::audit::Audit;
 use crate::pg::{Privileges, QueryLimits, ServerMessage, sql};
 use crate::scenario::regular_file;
 
 /// How many rows of each query of `--check` are shown.
 const SHOWN_ROWS: usize = 10;
+/// The file of `--check` is sent as one request, and has a few queries.
+const MAX_CHECK_BYTES: u64 = 1 << 20;
 
-/// Reads the file of `--check`.
+/// Reads the file of `--check`. The error says why it can't be used.
 pub fn read_check(path: &Path) -> Result<String, UsageError> {
-    let mut text = String::new();
-    match regular_file::open(path).and_then(|mut file| file.read_to_string(&mut text)) {
-        Ok(_) => Ok(text.trim_start_matches('\u{feff}').to_owned()),
-        Err(why) => Err(UsageError(format!("can't read {}: {why}", path.display()))),
+    let refuse = |why: &str| UsageError(format!("can't read {}: {why}", path.display()));
+    let mut bytes = Vec::new();
+    let read = regular_file::open(path).and_then(|file| file.take(MAX_CHECK_BYTES + 1).read_to_end(&mut bytes));
+    read.map_err(|why| refuse(&why.to_string()))?;
+    if bytes.len() as u64 > MAX_CHECK_BYTES {
+        return Err(refuse("--check takes a few queries, 1 MB at most. A dump belongs after --schema"));
     }
+    if regular_file::is_utf16(&bytes) {
+        return Err(refuse("it is UTF-16. Save it as UTF-8"));
+    }
+
+    let text = String::from_utf8(bytes).map_err(|_| refuse("it is not UTF-8 text. Save it as UTF-8"))?;
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
 impl LabHandle {
@@ -54,6 +64,12 @@ impl LabHandle {
             removed.map_err(|why| format!("can't remove the exam's triggers on {primary}: {why}"))?;
         }
         Ok(())
+    }
+
+    /// Whether this database exists, and has no audit table.
+    pub(super) async fn lacks_audit(&self, node: &NodeName, database: &str) -> bool {
+        let Ok(audit) = self.audit(node, database) else { return false };
+        audit.is_installed().await.is_ok_and(|is_installed| !is_installed)
     }
 
     async fn read_changes(&self, node: &NodeName, history: &History) -> Result<Vec<RowChanges>, String> {
@@ -104,6 +120,29 @@ impl LabHandle {
 }
 
 impl Examiner<'_> {
+    /// Fails for a name after `--ignore-column` that no table has in the databases which the program has logged in to.
+    pub(super) async fn validate_ignored_columns(&self, primary: &NodeName) -> Result<(), ExamAbort> {
+        if self.ignored_columns.is_empty() {
+            return Ok(());
+        }
+        let logins = self.addresses.taps.evidence().logins.clone();
+        let mut columns = Vec::new();
+        for (_, database) in &logins {
+            // The program may have named a database that doesn't exist.
+            columns.extend(self.cluster.audit(primary, database)?.columns().await.unwrap_or_default());
+        }
+
+        let is_known = |name: &str| columns.iter().any(|(table, column)| is_column_name(name, table, column));
+        match self.ignored_columns.iter().find(|name| !is_known(name)) {
+            Some(name) => {
+                let why =
+                    format!("--ignore-column {}: the program's tables have no such column", escape_control_chars(name));
+                Err(ExamAbort(exit::USAGE, why))
+            }
+            None => Ok(()),
+        }
+    }
+
     /// For a primary that another group's primary replaces: its subscribers get its rows, but not its audit table.
     pub(super) async fn save_changes_of(&self, primary: &NodeName) -> Result<Vec<RowChanges>, String> {
         self.cluster.audit(primary, sql::DATABASE)?.wait_for_subscribers().await.map_err(|why| why.to_string())?;
@@ -128,12 +167,23 @@ impl Examiner<'_> {
             }
             Ok::<_, String>(changes)
         };
-        match read.await {
-            Ok(changes) => history.evaluate(&changes, report),
+        let read = read.await;
+        let checked = match self.check {
+            Some(check) => self.cluster.run_check(new, check).await?,
+            None => None,
+        };
+
+        match read {
+            Ok(mut changes) => {
+                for one in &mut changes {
+                    one.mask_values(self.ignored_columns);
+                }
+                history.evaluate(&changes, matches!(checked, Some((_, 0))), report);
+            }
             Err(why) => report.mark_inconclusive(&format!("The committed changes could not be read from {why}."), ""),
         }
-        let Some(check) = self.check else { return Ok(()) };
-        match self.cluster.run_check(new, check).await? {
+        match checked {
+            None if self.check.is_none() => {}
             None => report.mark_inconclusive(&format!("The SQL of --check did not finish on {new}."), ""),
             Some((_, 0)) => report.add_to_pass("--check returned no rows."),
             Some((rows, count)) => {

@@ -28,6 +28,7 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 const LIMITS: ExamLimits = ExamLimits {
     recover: Duration::from_secs(8),
     start: Duration::from_secs(8),
+    warm_up: Duration::ZERO,
     outage: Duration::from_secs(5),
     ttl: Duration::from_secs(2),
 };

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use super::Examiner;
 use super::cluster::{find_node, sql_command, standbys_of};
+use super::{Examiner, WRITE_MORE};
 use crate::exam::WriteEffect;
 use crate::exam::changes::RowChanges;
-use crate::exam::evidence::Evidence;
+use crate::exam::evidence::{Evidence, Takeover};
 use crate::model::basics::terms::Stream;
 use crate::model::commands::{Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction};
 use crate::model::network::links::{LinkEnd, LinkFaultKind, LinkSelector};
@@ -22,13 +22,14 @@ use crate::relay::tap::{PRIMARY, Trap};
 const DETECTION_DELAY: Duration = Duration::from_secs(1);
 /// How long the server refuses new connections.
 const FULL_DURATION: Duration = Duration::from_secs(3);
+/// What that trial causes: `admin_shutdown` and `too_many_connections`.
+const FULL_ERRORS: [&str; 2] = ["57P01", "53300"];
 
 /// The primary before a trial, and after it.
 pub(super) struct TrialRoles {
     pub old: NodeName,
     pub new: NodeName,
-    /// Whether the new primary is currently a standby. Otherwise it is the same server, or the primary of another group.
-    is_standby: bool,
+    pub takeover: Takeover,
 }
 
 impl TrialRoles {
@@ -54,14 +55,21 @@ impl TrialRoles {
                 .ok_or("The program reads from no standby (REPLAB_STANDBY)."),
             _ => last.or(other).ok_or("No other server could take over."),
         }?;
-        Ok(Self { is_standby: standbys.contains(&new), new: new.clone(), old: old.clone() })
+        let takeover = if *new == old {
+            Takeover::None
+        } else if standbys.contains(&new) {
+            Takeover::Standby
+        } else {
+            Takeover::OtherGroup
+        };
+        Ok(Self { takeover, new: new.clone(), old: old.clone() })
     }
 }
 
 /// The effect of a trial's fault.
 pub(super) struct Injected {
-    /// Whether the program has met it.
-    pub has_reached_program: bool,
+    /// Why the program has not met it, and what helps; None if it has.
+    pub missed: Option<(&'static str, &'static str)>,
     /// Row changes that only the failed server had recorded.
     pub saved_changes: Vec<RowChanges>,
 }
@@ -98,10 +106,10 @@ impl Examiner<'_> {
     /// Injects the trial's fault. Returns when the cluster accepts writes again, also at the primary address.
     pub(super) async fn inject_trial_fault(&self, trial: Trial, roles: &TrialRoles) -> Result<Injected, String> {
         let (cluster, TrialRoles { old, new, .. }) = (self.cluster, roles);
-        let mut injected = Injected { has_reached_program: true, saved_changes: Vec::new() };
+        let mut injected = Injected { missed: None, saved_changes: Vec::new() };
         match trial {
             Trial::Crash => {
-                if roles.is_standby {
+                if roles.takeover == Takeover::Standby {
                     cluster.wait_for_catchup(old, new).await?;
                 } else {
                     injected.saved_changes = self.save_changes_of(old).await?;
@@ -131,9 +139,17 @@ impl Examiner<'_> {
                 let has_tried =
                     |evidence: &Evidence| evidence.opened > opened || evidence.has_tried_write_since_fault(new);
                 self.wait_for_evidence(has_tried).await;
-                injected.has_reached_program = has_tried(&self.addresses.taps.evidence());
+                if !has_tried(&self.addresses.taps.evidence()) {
+                    injected.missed = Some(("it didn't connect while its address was stale", WRITE_MORE));
+                }
             }
-            Trial::Full => self.exhaust_connections(old).await?,
+            Trial::Full => {
+                self.exhaust_connections(old).await?;
+                let is_caused_by_fault = |state: &String| FULL_ERRORS.contains(&state.as_str());
+                if !self.addresses.taps.evidence().errors.keys().any(is_caused_by_fault) {
+                    injected.missed = Some(("none of its connections was ended or refused", ""));
+                }
+            }
             Trial::Restart => {
                 self.interrupt_service(PowerAction::Stop.command_for(old.clone()), DETECTION_DELAY).await?;
                 cluster.execute(PowerAction::Start.command_for(old.clone())).await?;
@@ -150,16 +166,25 @@ impl Examiner<'_> {
         for standby in &standbys {
             self.cluster.execute(NodeCommand::PauseReplay(standby.clone())).await?;
         }
-        for statement in sql::NO_CONNECTIONS {
-            self.cluster.execute(sql_command(primary, statement)).await?;
-        }
+
+        let allow = self.connection_limit_statements(primary, None).await?;
+        let refuse = self.connection_limit_statements(primary, Some(0)).await?;
+        self.cluster.execute(sql_command(primary, &refuse)).await?;
+        self.cluster.execute(sql_command(primary, &sql::terminate_program_sessions())).await?;
         self.release_held_message();
         sleep(FULL_DURATION).await;
-        self.cluster.execute(sql_command(primary, sql::ANY_CONNECTIONS)).await?;
+
+        self.cluster.execute(sql_command(primary, &allow)).await?;
         for standby in &standbys {
             self.cluster.execute(NodeCommand::ResumeReplay(standby.clone())).await?;
         }
         Ok(())
+    }
+
+    async fn connection_limit_statements(&self, node: &NodeName, limit: Option<u32>) -> Result<String, String> {
+        let query = sql::select_connection_limit_statements(limit);
+        let statements = (self.cluster.control)(node)?.query_column(&query).await;
+        statements.map(|all| all.join("; ")).map_err(|why| format!("can't read the roles of {node}: {why}"))
     }
 
     fn release_held_message(&self) {
@@ -176,7 +201,7 @@ impl Examiner<'_> {
     /// Doesn't fence: that would close the connections that the program must abandon on its own.
     async fn fail_over(&self, fault: Command, after: Duration, roles: &TrialRoles) -> Result<(), String> {
         self.interrupt_service(fault, after).await?;
-        if roles.is_standby {
+        if roles.takeover == Takeover::Standby {
             self.cluster.execute(HandoverCommand::Promote(roles.new.clone())).await?;
             for other in standbys_of(&self.cluster.lab(), &roles.old) {
                 // One that was ahead can't follow. It still answers reads, and `repair` rejoins it.

@@ -1,9 +1,15 @@
 //! What only the text of a statement shows. No trigger fires for a query or a `LISTEN`, and no view lists another session's channels.
 
 use std::hash::{DefaultHasher, Hasher as _};
+use std::sync::Arc;
 
 use crate::exam::{WireEvent, hash};
+use crate::model::basics::text::{clip_chars, joined};
 use crate::model::escape_control_chars;
+
+/// How many characters of a statement a report shows.
+const SHOWN_CHARS: usize = 90;
+const WRITE_COMMANDS: [&str; 4] = ["insert", "update", "delete", "merge"];
 
 /// A client's statement, or several in one query.
 #[derive(Clone, Debug, Default)]
@@ -12,6 +18,12 @@ pub(super) struct Statement {
     pub content: DefaultHasher,
     /// A hash of its words without their values.
     pub shape: u64,
+    /// The beginning of its text, without strings and comments.
+    pub text: Arc<str>,
+    /// Whether its words suggest a write. That is all there is to know of a statement that the server never got.
+    pub seems_to_write: bool,
+    pub begins: bool,
+    pub commits: bool,
     /// Whether it queries something other than the system catalogs.
     pub reads: bool,
     /// Its `LISTEN` and `UNLISTEN` commands.
@@ -25,19 +37,53 @@ impl Statement {
         let words: Vec<&str> = words.filter(|word| word.starts_with(|c: char| !c.is_numeric())).collect();
         let mut content = DefaultHasher::new();
         content.write(text);
+        let first = words.first().copied().unwrap_or_default();
         Self {
             content,
             shape: hash(&words),
-            reads: words.first() == Some(&"table")
-                || words.windows(2).any(|pair| pair[0] == "from" && !pair[1].starts_with("pg_")),
+            text: abbreviate(&code).into(),
+            seems_to_write: seems_to_write(&words),
+            begins: ["begin", "start"].contains(&first),
+            commits: first == "end" || words.contains(&"commit"),
+            reads: reads_a_table(&words),
             channel_events: code.split(';').filter_map(channel_event).collect(),
         }
     }
 
     /// What it has done if it succeeded.
     pub(super) fn success_events(self) -> impl Iterator<Item = WireEvent> {
-        self.channel_events.into_iter().chain(self.reads.then_some(WireEvent::Read(self.shape)))
+        self.channel_events.into_iter().chain(self.reads.then_some(WireEvent::Read(self.shape, self.text)))
     }
+}
+
+fn reads_a_table(words: &[&str]) -> bool {
+    match words.first().copied().unwrap_or_default() {
+        "table" => true,
+        "create" | "alter" | "revoke" => false,
+        _ => words.windows(2).any(|pair| pair[0] == "from" && !pair[1].starts_with("pg_")),
+    }
+}
+
+fn seems_to_write(words: &[&str]) -> bool {
+    // FOR UPDATE and FOR NO KEY UPDATE only lock.
+    let is_write = |pair: &[&str]| WRITE_COMMANDS.contains(&pair[1]) && !["for", "key"].contains(&pair[0]);
+    match words.first().copied().unwrap_or_default() {
+        "with" | "begin" => words.windows(2).any(is_write),
+        "copy" => words.contains(&"stdin"),
+        first => first == "call" || WRITE_COMMANDS.contains(&first),
+    }
+}
+
+/// One short line. A long list of columns is left out, because the table says more.
+fn abbreviate(code: &str) -> String {
+    let mut line = joined(code.split_whitespace(), " ");
+    if line.len() > SHOWN_CHARS
+        && line.starts_with("select ")
+        && let Some((_, rest)) = line.split_once(" from ")
+    {
+        line = format!("select … from {rest}");
+    }
+    escape_control_chars(&clip_chars(line.trim_end_matches(';'), SHOWN_CHARS))
 }
 
 fn channel_event(command: &str) -> Option<WireEvent> {
@@ -51,12 +97,16 @@ fn channel_event(command: &str) -> Option<WireEvent> {
     }
 }
 
-/// SQL in lower case, without its comments and strings.
+/// SQL in lower case, without its comments, and with `?` for each string.
 fn strip_comments_and_strings(mut text: &str) -> String {
     let mut code = String::new();
     while let Some(first) = text.chars().next() {
         let left_out = [("'", "'"), ("--", "\n"), ("/*", "*/")].into_iter().find(|(open, _)| text.starts_with(open));
-        code.push(if left_out.is_some() { ' ' } else { first.to_ascii_lowercase() });
+        code.push(match left_out {
+            Some(("'", _)) => '?',
+            Some(_) => ' ',
+            None => first.to_ascii_lowercase(),
+        });
         text = match left_out {
             Some((open, close)) => text[open.len()..].split_once(close).map_or("", |(_, rest)| rest),
             None => &text[first.len_utf8()..],

@@ -16,7 +16,7 @@ const WRITER: &str = r#"n=0; while n=$((n + 1)); do psql -Xqc "INSERT INTO shop.
 
 fn exam(env: &TestEnv, options: &str, argv: &[&str]) -> Command {
     fs::write(env.path().join("dump.sql"), DUMP).unwrap();
-    let mut command = env.replab(&["exam", "--schema", "dump.sql", "--report", "exam.json"]);
+    let mut command = env.replab(&["exam", "--schema", "dump.sql", "--warm-up", "1s", "--report", "exam.json"]);
     command.args(options.split_whitespace()).arg("--").args(argv).current_dir(env.path()).stdin(Stdio::null());
     command
 }
