@@ -28,6 +28,7 @@ pub struct ProtocolTracker {
     down: MessageReader,
     /// Whether the start-up message has passed: messages have a type from then on.
     has_started: bool,
+    has_server_answered: bool,
     wants_encryption: bool,
     was_denied: bool,
     prepared: HashMap<Vec<u8>, Statement>,
@@ -125,6 +126,7 @@ impl ProtocolTracker {
     /// Consumes bytes sent by the server, and appends those that the client is to get to `forward`.
     pub fn on_server_bytes(&mut self, mut bytes: &[u8], forward: &mut Vec<u8>) -> Vec<WireEvent> {
         let mut events = Vec::new();
+        self.has_server_answered = true;
         if std::mem::take(&mut self.wants_encryption) {
             // The lab's servers answer with one letter, N.
             let (answer, rest) = bytes.split_at(usize::from(bytes.starts_with(b"N")));
@@ -160,6 +162,11 @@ impl ProtocolTracker {
         }
         events.extend((was_waiting && self.pending.is_empty()).then_some(WireEvent::Answered));
         events
+    }
+
+    /// Whether the server has sent anything, and so has accepted the connection.
+    pub fn has_server_answered(&self) -> bool {
+        self.has_server_answered
     }
 
     fn on_command_tag(&mut self, tag: &[u8]) {

@@ -214,8 +214,14 @@ impl TapConnection {
         let up = async {
             let mut chunk = vec![0; CHUNK];
             while let count @ 1.. = requests.read(&mut chunk).await? {
-                let seen = lock_ignoring_poison(&self.conversation).on_client_bytes(&chunk[..count]);
-                if self.trigger_trap(seen).is_some() {
+                let (seen, is_accepted) = {
+                    let mut conversation = lock_ignoring_poison(&self.conversation);
+                    (conversation.on_client_bytes(&chunk[..count]), conversation.has_server_answered())
+                };
+                // A server that accepts a connection during its shutdown waits a minute for the first packet, so that one is never held.
+                if !is_accepted {
+                    self.record(seen);
+                } else if self.trigger_trap(seen).is_some() {
                     self.wait_for_network(|network| !network.holds).await;
                 }
                 // The server's final messages may still be in flight.
