@@ -166,7 +166,7 @@ async fn run(cli: Cli) -> Result<u8> {
             open_lab_then_start_screen(common, spec, &RunMode::silent()).await
         }
         CliCommand::Run { lab, argv: words, .. } => run::run(common, lab.as_deref(), &words).await,
-        CliCommand::Psql { node, lab } => run::run_psql(lab.as_deref(), node.as_deref()).await,
+        CliCommand::Psql { node, lab, arguments } => run::run_psql(lab.as_deref(), node.as_deref(), &arguments).await,
         CliCommand::Shell(args) => cmd::shell::run(common, args).await,
         CliCommand::Notes { lab } => notes::run_notes_command(common, lab.as_deref()).await,
         CliCommand::New { file } => cmd::new::run(common, &file),

@@ -128,7 +128,7 @@ pub struct GlobalOptions {
     /// Observe only: refuse commands that change the lab, and remove nothing.
     #[arg(long, global = true)]
     pub read_only: bool,
-    /// Let lesson files run programs and superuser SQL. The built-in lessons don't need it.
+    /// Let a lesson file run programs, and your own SQL in it run as superuser. The built-in lessons don't need it.
     #[arg(long, global = true)]
     pub allow_shell: bool,
 }
@@ -386,6 +386,9 @@ pub enum CliCommand {
         /// The lab's ID, if several are running.
         #[arg(long, value_name = "ID")]
         lab: Option<String>,
+        /// Arguments for psql, such as -c "SELECT 1".
+        #[arg(last = true, value_name = "ARGS")]
+        arguments: Vec<String>,
     },
     /// Open a shell on a node of the running lab.
     ///

@@ -150,6 +150,11 @@ async fn execute(op: &Operation<impl Runtime>, action: &Action) -> ActionResult 
         Action::BringUp(topology) => lab::bring_up_cluster(op, topology).await,
         Action::Reset(topology) => lab::reset_cluster(op, topology).await,
         Action::Verify(nodes) => lab::read_rows_for_verification(op, nodes).await,
-        Action::Sql { sql, opens, lesson } => lab::consoles::run_console_sql(op, sql, *opens, *lesson).await,
+        Action::Sql { sql, opens, reports_session_end, rights } => {
+            if !reports_session_end {
+                lab::consoles::forget_session_end(&op.lab, sql);
+            }
+            lab::consoles::run_console_sql(op, sql, *opens, *rights).await
+        }
     }
 }

@@ -11,6 +11,7 @@ use crate::model::lab::messages::WriterPlan;
 use crate::model::lessons::script::Script;
 use crate::model::nodes::topology::Topology;
 
+mod characters;
 mod cluster;
 pub mod course;
 mod diagnostic;
@@ -34,6 +35,7 @@ mod vars;
 pub use diagnostic::{Diagnostic, Diagnostics, Severity};
 pub use edition::Edition;
 pub use schema::lesson_json_schema;
+pub use settings::is_setting_allowed;
 pub use student_copy::StudentCopy;
 
 /// A lesson, ready to open a lab with.
@@ -54,6 +56,8 @@ pub struct Scenario {
     pub by_version: BTreeMap<u32, Script>,
     /// How many built-in solutions its tasks have.
     pub solutions: u32,
+    /// Whether it sends SQL of its own, in any version or solution.
+    pub has_own_sql: bool,
 }
 
 macro_rules! shipped {
@@ -129,20 +133,16 @@ shipped![
     "63-bring-back-a-dropped-table",
 ];
 
-/// Whether the user lets lesson files run programs and superuser SQL (`--allow-shell`).
+/// Whether the user lets lesson files run programs, and the learner's SQL in them be a superuser's (`--allow-shell`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consent {
     Withheld,
     Given,
 }
 
-impl Consent {
-    /// Whether a lesson with this text is trusted. The text of a shipped one always is, and its student's copy; its name proves nothing.
-    fn covers(self, text: &str) -> bool {
-        self == Self::Given
-            || SHIPPED.iter().any(|(_, shipped)| *shipped == text)
-            || student_copy::is_copy_of_shipped_lesson(text)
-    }
+/// Whether a lesson needs no [`Consent`]: it has the text of a shipped one, or is its student's copy. Its name proves nothing.
+fn is_trusted(text: &str) -> bool {
+    SHIPPED.iter().any(|(_, shipped)| *shipped == text) || student_copy::is_copy_of_shipped_lesson(text)
 }
 
 /// Reads a lesson from its text, without [`Consent`]; `name` is for messages and becomes the script's name. The error has all diagnostics.
@@ -222,11 +222,7 @@ pub fn load_for_edition(name: &str, edition: Edition) -> Result<Scenario, LoadEr
 /// Like [`load_for_edition`], with the user's consent or without it.
 pub fn load_with(name: &str, edition: Edition, consent: Consent) -> Result<Scenario, LoadError> {
     let (name, text) = find_lesson_name_and_text(name)?;
-    let mut lesson = parse_with(&name, &text, edition, consent)?;
-    for script in lesson.by_version.values_mut().chain([&mut lesson.script]) {
-        script.limits_learner_sql = !consent.covers(&text) && script.has_own_sql();
-    }
-    Ok(lesson)
+    Ok(parse_with(&name, &text, edition, consent)?)
 }
 
 /// Former names of lessons, with the current ones: scripts and progress files may have the former.
@@ -244,7 +240,7 @@ fn find_lesson_name_and_text(name: &str) -> Result<(String, String), LoadError> 
         return Ok(((*file).to_owned(), (*text).to_owned()));
     }
     let path = Path::new(name);
-    let meant_as_path = name.contains('/') || path.extension().is_some_and(|end| end == "toml");
+    let meant_as_path = name.contains('/') || course::has_toml_extension(name);
     if !meant_as_path && !path.is_file() && !path.join(course::COURSE_FILE).is_file() {
         let near = closest_spelling(name, SHIPPED.iter().map(|(file, _)| &file[3..]));
         return Err(LoadError::Unknown { name: name.chars().take(80).collect(), near: near.map(str::to_owned) });
@@ -286,6 +282,9 @@ fn read(path: &Path, what: &str) -> Result<String, LoadError> {
     };
     if bytes.len() as u64 > SIZE_MAX {
         return Err(invalid("", 0..0, format!("the file exceeds the size limit for {what} (1 MiB)")));
+    }
+    if regular_file::is_utf16(&bytes) {
+        return Err(invalid("", 0..0, "the file is UTF-16, which Windows calls Unicode: save it as UTF-8".to_owned()));
     }
     String::from_utf8(bytes).map_err(|error| {
         let at = error.utf8_error().valid_up_to();

@@ -409,6 +409,9 @@ async fn serve_client(stream: UnixStream, mut service: SocketService) -> io::Res
 }
 
 fn parse_request(first_line: &[u8]) -> Result<RequestBody, String> {
+    if first_line.len() as u64 == MAX_REQUEST_BYTES && !first_line.ends_with(b"\n") {
+        return Err(format!("the request is too long: the limit is {} KiB", MAX_REQUEST_BYTES >> 10));
+    }
     let request = parse_versioned_line(first_line, "not a replab request")?;
     let request: SocketRequest =
         serde_json::from_value(request).map_err(|why| format!("unsupported request: {why}"))?;
@@ -455,6 +458,7 @@ mod tests {
         {
             assert!(parse_request(garbage).unwrap_err().contains("not a replab request"), "{garbage:?}");
         }
+        assert!(parse_request(&vec![b'x'; MAX_REQUEST_BYTES as usize]).unwrap_err().contains("64 KiB"));
         let odd = b"{\"replab_socket\":1,\"replab\":\"1\",\"ask\":{\"sing\":1}}\n";
         assert!(parse_request(odd).unwrap_err().contains("unsupported request"));
     }

@@ -13,6 +13,7 @@ use crate::model::basics::aliases::{resolve_alias, spelling_for_recordings};
 pub mod action;
 pub mod admit;
 mod archive;
+mod arguments;
 mod by_hand;
 pub(crate) mod checks;
 mod compare;
@@ -144,8 +145,10 @@ pub enum ParseCommandError {
     #[error("did you mean `{0:.80}`?")]
     WordOrder(String),
     /// The verb is right, the arguments are not.
-    #[error("usage: {verb} {usage} ({help})")]
+    #[error("{}usage: {verb} {usage} ({help})", .why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default())]
     Usage {
+        /// What is wrong with them; None if there are none.
+        why: Option<String>,
         verb: &'static str,
         /// Its arguments.
         usage: &'static str,
@@ -173,7 +176,7 @@ impl Command {
 fn with_verb_second(verb: &str, args: &str) -> Option<String> {
     let (first, rest) = args.trim().split_once(char::is_whitespace)?;
     let spec = all_command_specs().find(|spec| spec.verb == first && spec.usage.contains(verb))?;
-    (spec.parse)(&format!("{verb} {rest}")).map(|command| command.to_string())
+    (spec.parse)(&format!("{verb} {rest}")).ok().map(|command| command.to_string())
 }
 
 impl FromStr for Command {
@@ -186,10 +189,18 @@ impl FromStr for Command {
             return Err(ParseCommandError::Empty);
         }
         match all_command_specs().find(|s| s.verb == resolve_alias(verb)) {
-            Some(s) => {
-                let command = (s.parse)(args.trim()).or_else(|| for_group::parse_with_group_suffix(text));
-                let usage = ParseCommandError::Usage { verb: s.verb, usage: s.usage, help: s.help };
-                command.ok_or_else(|| with_verb_second(verb, args).map_or(usage, ParseCommandError::WordOrder))
+            Some(spec) => {
+                let error = match (spec.parse)(args.trim()) {
+                    Ok(command) => return Ok(command),
+                    Err(error) => error,
+                };
+                if let Some(corrected) = with_verb_second(verb, args) {
+                    return Err(ParseCommandError::WordOrder(corrected));
+                }
+                for_group::parse_with_group_suffix(text).unwrap_or_else(|| {
+                    let CommandSpec { verb, usage, help, .. } = *spec;
+                    Err(ParseCommandError::Usage { why: error.describe(args), verb, usage, help })
+                })
             }
             None => Err(ParseCommandError::Verb {
                 verb: verb.chars().take(20).collect(),

@@ -95,6 +95,8 @@ pub enum Privileges<'a> {
     Owner,
     /// A lesson's, with its role's password: the role owns only what it creates in the lab's database.
     Lesson(&'a Secret),
+    /// The same role, with the [functions for learners](sql::learner) in place of PostgreSQL's own.
+    Learner(&'a Secret),
 }
 
 impl Control {
@@ -132,6 +134,10 @@ impl Control {
             }
             Privileges::Lesson(password) => {
                 (sql::LESSON_ROLE, "replab lesson", vec![password.clone()], vec![sql::DATABASE])
+            }
+            Privileges::Learner(password) => {
+                settings.push(("search_path", sql::learner::SEARCH_PATH));
+                (sql::LESSON_ROLE, "replab prompt", vec![password.clone()], vec![sql::DATABASE])
             }
         };
         let mut refused = WireError::Protocol("no password to log in with".to_owned());

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use crate::model::basics::text::quote_shell_word;
+use crate::model::basics::text::{quote_shell_word, toml_file_stem};
 use crate::scenario::{self, Consent, Diagnostics, Edition, LoadError, Scenario};
 
 mod file;
@@ -56,7 +56,7 @@ impl CourseLesson {
             return number == self.number;
         }
         let words = self.name.trim_start_matches(|c: char| c.is_ascii_digit()).strip_prefix('-');
-        name.strip_suffix(".toml").unwrap_or(name) == self.name || words == Some(name)
+        (!name.contains('/') && toml_file_stem(name) == self.name) || words == Some(name)
     }
 }
 
@@ -77,6 +77,10 @@ impl Course {
             return Err(unreadable(format!("there is no such folder; a course is a folder with a {COURSE_FILE}")));
         }
         if !file.exists() {
+            let is_misnamed = |name: &String| name.to_lowercase().starts_with(COURSE_FILE);
+            if let Some(name) = file_names_in(dir).find(is_misnamed) {
+                return Err(unreadable(format!("it has `{}`: rename that to {COURSE_FILE}", name.escape_debug())));
+            }
             let file = quote_shell_word(&file.to_string_lossy());
             return Err(unreadable(format!("it has no {COURSE_FILE}; `replab new {file}` writes one")));
         }
@@ -137,15 +141,21 @@ pub fn is_course_file(path: &Path) -> bool {
 
 /// The names of the lesson files directly in a folder, sorted; none if it can't be read.
 pub fn lesson_files_in(dir: &Path) -> Vec<String> {
-    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    let is_lesson = |name: &String| has_toml_extension(name) && name != COURSE_FILE && !name.starts_with('.');
-    let mut names: Vec<String> = entries.filter_map(|e| e.file_name().into_string().ok()).filter(is_lesson).collect();
+    let is_lesson =
+        |name: &String| has_toml_extension(name) && !name.eq_ignore_ascii_case(COURSE_FILE) && !name.starts_with('.');
+    let mut names: Vec<String> = file_names_in(dir).filter(is_lesson).collect();
     names.sort_by_cached_key(|name| (leading_number(name).unwrap_or(u32::MAX), name.clone()));
     names
 }
 
-fn has_toml_extension(name: &str) -> bool {
-    Path::new(name).extension().is_some_and(|extension| extension == "toml")
+/// The names in a folder that are UTF-8; none if it can't be read.
+fn file_names_in(dir: &Path) -> impl Iterator<Item = String> + use<> {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().into_string().ok())
+}
+
+pub(super) fn has_toml_extension(name: &str) -> bool {
+    Path::new(name).extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"))
 }
 
 fn leading_number(name: &str) -> Option<u32> {

@@ -403,10 +403,10 @@ pub static STEP: TableSchema = TableSchema {
             "a part of the message with which the lab or PostgreSQL must refuse",
         ),
         action_specific_field(
-            &["do"],
+            &["do", "sql"],
             "may_fail",
             FieldKind::Flag,
-            "commands may be refused or fail; the lesson continues",
+            "commands or SQL may be refused or fail; the lesson continues",
         ),
         action_specific_field(
             &["task"],

@@ -4,24 +4,54 @@ use std::collections::BTreeMap;
 
 use crate::model::commands::{Rate, SettingContext};
 use crate::model::lab::messages::WriterPlan;
-use crate::model::lessons::script::Script;
+use crate::model::lessons::script::{Script, Step};
 use crate::model::nodes::topology::Topology;
 use crate::scenario::edition::{self, Edition};
-use crate::scenario::table::{TomlTable, scalar_as_setting_text, span_without_quotes};
+use crate::scenario::table::{SpannedText, TomlTable, scalar_as_setting_text, span_without_quotes};
 use crate::scenario::tree::FileReader;
 use crate::scenario::{
-    Consent, Diagnostics, Scenario, cluster, fields, flow, markdown, recipes, settings, student_copy, vars,
+    Consent, Diagnostics, Scenario, cluster, fields, flow, is_trusted, markdown, recipes, settings, student_copy, vars,
 };
 
 /// Reads a lesson with the steps of this edition; None if there is an error. The diagnostics cover the steps of all editions:
 /// of every PostgreSQL version and of every built-in solution.
 pub fn parse_scenario(name: &str, source: &str, edition: Edition, consent: Consent) -> (Option<Scenario>, Diagnostics) {
     let mut reader = FileReader::new(name, source);
-    reader.allows_shell = consent.covers(source);
+    let is_trusted = is_trusted(source);
+    reader.allows_shell = is_trusted || consent == Consent::Given;
     let tree = reader.parse_and_check_toml(&fields::LESSON);
-    let lesson = tree
-        .and_then(|tree| read_lesson(&mut reader, name, &TomlTable { source, fields: &tree, heading: 0..0 }, edition));
+    let lesson = tree.and_then(|tree| {
+        let file = TomlTable { source, fields: &tree, heading: 0..0 };
+        let (mut lesson, uses) = read_lesson(&mut reader, name, &file, edition)?;
+        for script in lesson.by_version.values_mut().chain([&mut lesson.script]) {
+            script.limits_learner_sql = !is_trusted && uses.limits_learner_sql(consent);
+            script.has_consent = script.limits_learner_sql && consent == Consent::Given;
+        }
+        Some(lesson)
+    });
     reader.finish(lesson)
+}
+
+/// What a lesson's steps run, in all its editions.
+#[derive(Default)]
+struct Uses {
+    sql: bool,
+    shell_in_solution: bool,
+    shell_elsewhere: bool,
+}
+
+impl Uses {
+    fn add(&mut self, step: &Step) {
+        self.sql |= step.has_own_sql();
+        self.shell_in_solution |= step.runs_shell() && step.is_solution;
+        self.shell_elsewhere |= step.runs_shell() && !step.is_solution;
+    }
+
+    /// Consent lifts the limit, unless only a solution needs it. Students then play without it, and their teacher must see what they will.
+    fn limits_learner_sql(&self, consent: Consent) -> bool {
+        let is_only_for_solution = self.shell_in_solution && !self.shell_elsewhere;
+        self.sql && (consent == Consent::Withheld || is_only_for_solution)
+    }
 }
 
 pub fn parse_topology(name: &str, source: &str) -> Result<Topology, Diagnostics> {
@@ -38,7 +68,12 @@ pub fn parse_topology(name: &str, source: &str) -> Result<Topology, Diagnostics>
     topology.ok_or(diagnostics)
 }
 
-fn read_lesson(reader: &mut FileReader<'_>, name: &str, file: &TomlTable<'_>, requested: Edition) -> Option<Scenario> {
+fn read_lesson(
+    reader: &mut FileReader<'_>,
+    name: &str,
+    file: &TomlTable<'_>,
+    requested: Edition,
+) -> Option<(Scenario, Uses)> {
     let topology = cluster::read_topology(reader, file);
     let topology = add_settings_to_topology(reader, file, topology);
     let vars = vars::read(reader, file);
@@ -48,12 +83,19 @@ fn read_lesson(reader: &mut FileReader<'_>, name: &str, file: &TomlTable<'_>, re
     let majors = edition::majors_where_steps_differ(reader, &steps);
     let solutions = edition::solution_count(reader, &steps, is_student_copy);
     let [title, summary, level] = ["title", "summary", "level"].map(|f| file.text(f).map_or(String::new(), |t| t.text));
+    if let Some(SpannedText { span, .. }) = file.text("title").filter(|title| title.text.trim().is_empty()) {
+        reader.warning(span, "the title is empty");
+    }
     let closing = recipes::ClosingRecipes::read(reader, file);
     let mut scripts = BTreeMap::new();
+    let mut uses = Uses { sql: file.flag(student_copy::SQL_FIELD), ..Uses::default() };
     for (edition, mut steps) in
         edition::read_steps_per_edition(reader, file, &vars, requested.all_editions_self_first(&majors, solutions))
     {
         flow::check(reader, &topology, &mut steps);
+        for placed in &steps {
+            uses.add(&placed.step);
+        }
         if edition.solution == requested.solution {
             let mut steps = steps.into_iter().map(|placed| placed.step).collect();
             closing.append_to(&mut steps);
@@ -63,7 +105,7 @@ fn read_lesson(reader: &mut FileReader<'_>, name: &str, file: &TomlTable<'_>, re
     if steps.is_empty() && !reader.has_errors() {
         reader.error(0..0, "a lesson without a [[step]] shows nothing");
     }
-    Some(Scenario {
+    let lesson = Scenario {
         by_version: scripts.clone().into_iter().filter(|(major, _)| majors.contains(major)).collect(),
         script: scripts.remove(&requested.major)?,
         topology,
@@ -72,7 +114,9 @@ fn read_lesson(reader: &mut FileReader<'_>, name: &str, file: &TomlTable<'_>, re
         minutes: file.number("minutes"),
         requires: file.number("requires"),
         solutions,
-    })
+        has_own_sql: uses.sql,
+    };
+    Some((lesson, uses))
 }
 
 /// Adds the file's `[settings]` to its cluster, and checks them.
@@ -87,6 +131,8 @@ fn add_settings_to_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>, t
             reader.count_omitted_diagnostic();
         } else if let Err(why) = settings::check_name(name) {
             reader.error(key.span(), why);
+        } else if value.contains('\n') {
+            reader.error(span.clone(), "the value of a setting has one line");
         } else if let Err((severity, why)) = settings::check_value(name, &value, SettingContext::Start) {
             reader.report(span.clone(), why, severity);
         }

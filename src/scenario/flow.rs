@@ -111,12 +111,14 @@ impl FlowChecker<'_, '_> {
                     self.open_session_or_fill_in_node(node, session, placed.names_node, &at);
                 }
                 // The error may be the one with which the server has ended the session.
-                self.closed.extend(query.sql.session.clone().filter(|_| query.expected.error.is_some()));
+                if query.expected.error.is_some() || placed.step.may_fail {
+                    self.closed.extend(query.sql.session.clone());
+                }
                 if !placed.named {
                     placed.step.name = steps::default_step_name(&StepKind::Sql(query.clone()));
                 }
                 if !may_be_wrong {
-                    self.check_node_exists(&query.sql.node, &on, false);
+                    self.check_node_exists(&query.sql.node, &on, placed.step.may_fail);
                     self.runs().for_each(|run| run.simulate_sql(&query.sql));
                 }
             }

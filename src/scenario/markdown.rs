@@ -10,7 +10,7 @@ use crate::scenario::tree::FileReader;
 const LINK_SCHEMES: [&str; 3] = ["https://", "http://", "mailto:"];
 
 /// The fields of a step that are shown as Markdown.
-const FIELDS: [&str; 7] = ["say", "observe", "task", "ask", "choices", "why", "hint"];
+pub(super) const FIELDS: [&str; 7] = ["say", "observe", "task", "ask", "choices", "why", "hint"];
 
 pub fn events(text: &str) -> Parser<'_> {
     Parser::new_ext(text, Options::ENABLE_TABLES)
@@ -38,6 +38,16 @@ pub fn plain_text(markdown: &str) -> String {
         }
     }
     plain.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// Removes the indentation that all lines of a text have in common: Markdown would make a code block of it. A single line stays as it is.
+pub(super) fn remove_common_indentation(text: &str) -> String {
+    let indentation = |line: &str| line.len() - line.trim_start_matches([' ', '\t']).len();
+    let common = text.lines().filter(|line| !line.trim().is_empty()).map(indentation).min().unwrap_or(0);
+    if common == 0 || !text.contains('\n') {
+        return text.to_owned();
+    }
+    text.split_inclusive('\n').map(|line| &line[common.min(indentation(line))..]).collect()
 }
 
 /// Warns of the images and links that learners won't get.

@@ -6,6 +6,7 @@ use crate::model::basics::text::joined;
 use crate::model::commands::closest_spelling;
 use crate::model::lessons::script::{RECIPE_HEADING, Script, Step, StepKind};
 use crate::scenario::fields;
+use crate::scenario::markdown::remove_common_indentation;
 use crate::scenario::table::TomlTable;
 use crate::scenario::tree::FileReader;
 
@@ -44,7 +45,11 @@ impl Recipe {
     fn all_in(file: &TomlTable<'_>) -> Vec<Self> {
         let read = |table: &TomlTable<'_>| {
             let [name, title, text, commands, query, manual] = ["name", "title", "text", "commands", "query", "manual"]
-                .map(|field| table.text(field).map_or(String::new(), |value| value.text.trim().to_owned()));
+                .map(|field| {
+                    table
+                        .text(field)
+                        .map_or(String::new(), |value| remove_common_indentation(&value.text).trim().to_owned())
+                });
             let needs = table.texts("needs").into_iter().map(|name| name.text).collect();
             Self { name, title, text, needs, commands, query, manual }
         };

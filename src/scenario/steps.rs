@@ -9,11 +9,11 @@ use crate::model::commands::{Command, SettingContext, ShellLine, Sql};
 use crate::model::lessons::condition::SESSION_NAME_RULE;
 use crate::model::lessons::script::{ExpectedResult, LessonQuery, QuizQuestion, Step, StepKind};
 use crate::scenario::fields::{ACTIONS, ANNOTATIONS, FieldKind, STEP};
-use crate::scenario::settings;
 use crate::scenario::spanned::{SpannedStep, TextSpans};
 use crate::scenario::table::{self, Span, SpannedText, TomlTable};
 use crate::scenario::tree::FileReader;
 use crate::scenario::vars::{self, Vars};
+use crate::scenario::{markdown, settings};
 
 mod feedback;
 mod goals;
@@ -116,11 +116,15 @@ impl StepParser<'_, '_> {
     }
 
     fn expanded_text(&mut self, field: &str) -> Option<SpannedText> {
-        self.expand_vars(self.table.text(field)?)
+        self.expand_vars(without_indentation(field, self.table.text(field)?))
     }
 
     fn expanded_texts(&mut self, field: &str) -> Vec<SpannedText> {
-        self.table.texts(field).into_iter().filter_map(|text| self.expand_vars(text)).collect()
+        self.table
+            .texts(field)
+            .into_iter()
+            .filter_map(|text| self.expand_vars(without_indentation(field, text)))
+            .collect()
     }
 
     fn expanded_string(&mut self, field: &str) -> Option<String> {
@@ -387,6 +391,14 @@ impl StepParser<'_, '_> {
         }
         ExpectedResult { rows, error: error.map(|t| t.text), notice: self.expanded_string("notice") }
     }
+}
+
+/// Editors indent the lines of a text. In a field that is shown as Markdown, that must not change it.
+fn without_indentation(field: &str, text: SpannedText) -> SpannedText {
+    if field != "note" && !markdown::FIELDS.contains(&field) {
+        return text;
+    }
+    SpannedText { text: markdown::remove_common_indentation(&text.text), span: text.span }
 }
 
 fn is_sqlstate(text: &str) -> bool {

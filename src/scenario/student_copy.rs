@@ -12,6 +12,8 @@ use crate::scenario::{Consent, Diagnostics, Edition, LoadError, SHIPPED, find_le
 
 /// The field that marks a copy. It has the original's fingerprint.
 pub(super) const FIELD: &str = "student_copy";
+/// Says that the original has SQL of its own, which limits the learner's rights. The copy may have lost that SQL with the solutions.
+pub(super) const SQL_FIELD: &str = "original_has_sql";
 const HEADING: &str = "# A student's copy. Don't edit it: the hand-in of a changed lesson is flagged.\n\
                        # replab play THIS-FILE --hand-in OUT.replab --name \"Your Name\"\n\n";
 

@@ -9,6 +9,7 @@ use toml::de::{DeTable, DeValue};
 use crate::model::basics::text::is_terminal_control_char;
 use crate::model::commands::closest_spelling;
 use crate::model::escape_control_chars;
+use crate::scenario::characters::{self, KEEP_BACKSLASHES};
 use crate::scenario::diagnostic::{Diagnostic, Diagnostics, Severity};
 use crate::scenario::fields::{ALIASES, Field, FieldKind, GOAL_QUERY, TableSchema};
 use crate::scenario::table::{
@@ -40,8 +41,8 @@ impl<'a> FileReader<'a> {
         let (tree, errors) = DeTable::parse_recoverable(self.text);
         for error in &errors {
             let span = error.span().unwrap_or(0..0);
-            let (span, message) =
-                find_lookalike_character(self.text, &span).unwrap_or_else(|| (span, error.message().to_owned()));
+            let (span, message) = characters::explain_syntax_error(self.text, &span)
+                .unwrap_or_else(|| (span, error.message().to_owned()));
             self.error(span, message);
         }
         let mut tree = errors.is_empty().then(|| tree.into_inner())?;
@@ -178,6 +179,13 @@ impl<'a> FileReader<'a> {
                 }
             }
             (kind, value) if value_matches_kind(kind, value) => {}
+            (FieldKind::Texts | FieldKind::List, DeValue::Array(items))
+                if let Some(item) = items.iter().find(|item| !item.get_ref().is_str()) =>
+            {
+                let message =
+                    format!("each item of `{}` is a text in quotes, not {}", field.name, display_value(item.get_ref()));
+                self.error(item.span(), message);
+            }
             (kind, value) => {
                 let message =
                     format!("`{}` is {}, not {}", field.name, kind.describe_expected_value(), display_value(value));
@@ -194,29 +202,17 @@ impl<'a> FileReader<'a> {
             text.char_indices().find(|(at, c)| is_terminal_control_char(*c) && !harmless(&text[*at..]))
         {
             let position = self.span_of_word_within(&span, &c.to_string());
-            let position = if position == span { span_without_quotes(self.text, span) } else { position };
-            let code = u32::from(c);
-            self.error(position, format!("a terminal would act on U+{code:04X} instead of showing it: leave it out"));
+            let is_escaped = position == span;
+            let position = if is_escaped { span_without_quotes(self.text, span) } else { position };
+            let why = format!("a terminal would act on U+{:04X} instead of showing it: leave it out", u32::from(c));
+            self.error(position, if is_escaped { format!("{why}. {KEEP_BACKSLASHES}") } else { why });
+        } else if let Some((position, why)) = characters::find_accidental_escape(self.text, &span) {
+            self.warning(position, why);
         }
         for item in value.as_array().into_iter().flatten() {
             self.check_printable(item.get_ref(), item.span());
         }
     }
-}
-
-/// Finds a character in or next to a syntax error that only looks like TOML's. Text from web pages and word processors has them.
-fn find_lookalike_character(text: &str, error_span: &Span) -> Option<(Span, String)> {
-    let start = text.floor_char_boundary(error_span.start.saturating_sub(1));
-    let end = text.ceil_char_boundary(error_span.end + 1);
-    text.get(start..end)?.char_indices().find_map(|(offset, c)| {
-        let (name, replacement) = match c {
-            '\u{a0}' | '\u{2007}' | '\u{202f}' => ("a no-break space", "an ordinary space"),
-            '\u{2018}'..='\u{201f}' | '«' | '»' => ("a typographic quote", "a straight quote (\")"),
-            _ => return None,
-        };
-        let at = start + offset;
-        Some((at..at + c.len_utf8(), format!("this is {name} (U+{:04X}): replace it with {replacement}", u32::from(c))))
-    })
 }
 
 /// Gives fields their standard names. An alias next to its standard name stays, and is reported as an unknown field.

@@ -144,40 +144,100 @@ fn typos_get_helpful_errors() {
     assert_eq!("pause replay s2".parse::<Command>().unwrap_err().to_string(), "did you mean `replay pause s2`?");
     assert_eq!("xyzzy".parse::<Command>().unwrap_err().to_string(), "unknown command `xyzzy`");
     assert_eq!("  ".parse::<Command>(), Err(ParseCommandError::Empty));
-    for text in [
-        "clients 65",
-        "rate 0",
-        "write 0",
-        "sync",
-        "kill P",
-        "cut p",
-        "cut p s1 80ms",
-        "isolate p s1",
-        "slow p s1",
-        "slow p 80ms",
-        "slow p s1 80ms ±90ms",
-        "throttle p s1 fast",
-        "heal P",
-        "add s3 from",
-        "commit sometimes",
-        "verify now",
-        "follow all",
-        "failover now",
-        "auto-failover",
-        "auto-failover off now",
-        "auto-failover on timeout 5",
-        "auto-failover on timeout 1ms",
-        "rejoin p quickly",
-        "conflict a b",
-        "conflict update a b",
-        "resolve a b keep c",
-        "diff a",
-        "readers 0",
-        "readers 4 from nobody here",
-        "sql p:A BEGIN",
-        "sql p: BEGIN",
+}
+
+#[test]
+fn a_refused_argument_says_what_is_wrong() {
+    let long_point = format!("restore r to {}", "x".repeat(64));
+    for (text, reason) in [
+        ("clients 65", "64 clients at most"),
+        ("clients -1", "`-1` is not a whole number"),
+        ("clients 99999999999", "is too large"),
+        ("rate 0", "from 1 to 1000000"),
+        ("rate fast", "`fast` is not a whole number of 0 or more (or write `max`)"),
+        ("write 0", "1 to 1000000 writes"),
+        ("write 0 by a", "1 to 1000000 writes"),
+        ("sync first (s1", "is not a synchronous rule"),
+        ("kill P", "`P` can't be a name: use 1 to 32"),
+        ("kill p s1", "unexpected argument `s1`"),
+        ("add primary", "commands use that word"),
+        ("add s3 from", "missing after `from`"),
+        ("cut p", "two ends"),
+        ("cut p s1 80ms", "links are named"),
+        ("isolate p s1", "`p s1` can't be a name"),
+        ("slow p s1", "such as 80ms"),
+        ("slow p s1 80", "`80` is not a time with its unit"),
+        ("slow p 80ms", "two ends"),
+        ("slow p s1 80ms ±90ms", "no longer than itself"),
+        ("throttle p s1 1MB", "`1MB` is not a rate"),
+        ("expire p s1 1ms", "`1ms` is less than 100ms"),
+        ("heal P", "`P` can't be a name"),
+        ("commit sometimes", "`sometimes` is not one of off, local"),
+        ("verify now", "unexpected argument `now`"),
+        ("failover now", "expected `allow-loss`, not `now`"),
+        ("auto-failover maybe", "expected `off` or `on`, not `maybe`"),
+        ("auto-failover off now", "unexpected argument `now`"),
+        ("auto-failover on timeout 5", "`5` is not a time"),
+        ("auto-failover on timeout 1h", "more than 10min"),
+        ("rejoin p quickly", "expected `rewind` or `rebuild`, not `quickly`"),
+        ("conflict update a b", "`update` is not one of insert-insert"),
+        ("resolve a b keep c", "one of the two"),
+        ("diff a", "missing after `a`"),
+        ("distance eu us 3s", "more than 2s"),
+        ("mix 50/30/10", "add up to 100"),
+        ("mix 60/30/10 over 0 rows", "number of rows"),
+        ("readers 0", "from 1 to 64"),
+        ("readers 4 from nobody here", "not `here`"),
+        ("sql p:A BEGIN", "session"),
+        ("sql p", "missing after `p`"),
+        ("set work_mem", "the value is missing"),
+        ("set 1x 2", "not the name of a setting"),
+        ("file p recovery.signal", "is not one of postgresql.conf"),
+        ("file p pg_hba.conf host all all all trust", "one of the methods"),
+        ("exam flood host=p", "there is no trial `flood`"),
+        ("exam cut connect_timeout=2", "no host="),
+        ("compare apples", "`apples` is not one of"),
+        ("archive limit 1B", "lowest limit"),
+        ("archive limit lots", "is not a size"),
+        ("archive lose 17", "24 hexadecimal digits"),
+        ("restore-point latest", "uses that word"),
+        ("restore R", "`R` can't be a name"),
+        ("restore to latest", "name is missing before `to`"),
+        ("restore r latest", "not `latest`"),
+        ("restore r to", "missing after `to`"),
+        ("restore r to latest to latest", "given twice"),
+        ("restore r from b1 b2", "unexpected argument `b2`"),
+        ("restore r timeline 0", "is not a timeline"),
+        ("restore r archive yes", "`on` or `off`"),
+        ("restore r before 2", "transaction ID from 3"),
+        ("restore r to 742", "before 742"),
+        ("restore r to 2 days ago", "in s, min or h"),
+        ("restore r to 00:61", "time of the journal"),
+        ("restore r to 0/XYZ", "log sequence number"),
+        ("restore r to 2026-12-26 13:40:00 CET", "names of time zones"),
+        ("restore r to 2026-02-30 03:04:05+00", "not a valid date"),
+        ("restore r to 26.12.2026 13:40", "not a valid date"),
+        (&long_point, "1 to 63 letters"),
     ] {
-        assert!(matches!(text.parse::<Command>(), Err(ParseCommandError::Usage { .. })), "{text}");
+        let Err(ParseCommandError::Usage { why: Some(why), .. }) = text.parse::<Command>() else {
+            panic!("{text}: {:?}", text.parse::<Command>())
+        };
+        assert!(why.contains(reason), "{text}: {why}");
+    }
+}
+
+/// Each argument of each example is replaced in turn. The refusal must name it, or have a reason of its own.
+#[test]
+fn every_command_refuses_a_wrong_argument_with_a_reason() {
+    for example in EXAMPLES {
+        let words: Vec<&str> = example.split(' ').collect();
+        for at in 1..=words.len() {
+            let text = [&words[..at], &["Wr?ng"], words.get(at + 1..).unwrap_or_default()].concat().join(" ");
+            if let Err(error) = text.parse::<Command>() {
+                let has_reason = matches!(&error, ParseCommandError::Usage { why: Some(why), .. } if !why.contains("missing after `Wr"));
+                assert!(has_reason || text.starts_with("sql"), "{text}: {error}");
+            }
+        }
     }
 }
 

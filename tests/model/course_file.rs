@@ -124,3 +124,31 @@ fn the_direction_follows_the_language_and_its_script() {
         assert_eq!(tag.parse::<Language>().unwrap().is_right_to_left(), expected, "{tag}");
     }
 }
+
+#[test]
+fn lesson_files_are_found_in_any_case_of_their_extension_and_any_form_of_their_accents() {
+    let dir = folder(
+        &["01-grades.TOML", "02-de\u{301}pannage.toml"],
+        &one_part("", "'01-grades.TOML', '02-d\u{e9}pannage.toml'"),
+    );
+    let (course, diagnostics) = Course::check(dir.path()).unwrap();
+    assert_eq!(diagnostics.count_summary(), None, "{diagnostics}");
+    assert_eq!(course.as_ref().unwrap().lessons[0].name, "01-grades");
+    assert_eq!(course.unwrap().read_for_listing().unwrap().len(), 2);
+}
+
+#[test]
+fn refusals_of_a_folder_name_their_cause() {
+    let refusal = |dir: &TempDir| Course::open(dir.path()).unwrap_err().to_string();
+    let dir = folder(&["a.toml"], &one_part("", "'a.toml', 7"));
+    assert!(refusal(&dir).contains("each item of `lessons` is a text in quotes, not 7"));
+
+    let utf16: Vec<u8> = "\u{feff}title = 'T'".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    fs::write(dir.path().join("course.toml"), utf16).unwrap();
+    assert!(refusal(&dir).contains("UTF-16"));
+
+    for (from, to) in [("course.toml", "Course.TOML"), ("Course.TOML", "course.toml.txt")] {
+        fs::rename(dir.path().join(from), dir.path().join(to)).unwrap();
+        assert!(refusal(&dir).contains(&format!("it has `{to}`: rename")), "{}", refusal(&dir));
+    }
+}

@@ -49,3 +49,15 @@ fn only_safe_links_keep_their_address_and_check_names_the_others() {
     let positions: Vec<_> = diagnostics.shown.iter().map(|d| (d.line, d.column)).collect();
     assert!(positions == [(6, 8), (6, 37), (6, 68)] && !diagnostics.has_errors(), "{diagnostics}");
 }
+
+#[test]
+fn common_indentation_makes_no_code_block() {
+    let steps = |indentation: &str| {
+        let text =
+            format!("\n{indentation}# Grades\n\n{indentation}**p** has:\n\n{indentation}    three rows\n{indentation}");
+        let file = format!("title = 'T'\nsummary = 'S'\n[[step]]\nsay = \"\"\"{text}\"\"\"\nhint = \"\"\"{text}\"\"\"");
+        replab::scenario::parse("t", &file).unwrap().script.steps
+    };
+    assert_eq!(steps("    "), steps(""));
+    assert_eq!(steps("\t"), steps(""));
+}

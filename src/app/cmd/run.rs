@@ -216,7 +216,7 @@ async fn journal_since(lab: Option<&str>, before: &[String], wait_for_late_entri
 }
 
 /// `replab psql`: on the primary, or on one node.
-pub async fn run_psql(lab: Option<&str>, node: Option<&str>) -> Result<u8> {
+pub async fn run_psql(lab: Option<&str>, node: Option<&str>, arguments: &[String]) -> Result<u8> {
     let (mut variables, _) = variables_and_journal(lab).await?;
     if let Some(node) = node {
         let address = value_of(&variables, &node_variable(node)).map(str::to_owned);
@@ -226,7 +226,8 @@ pub async fn run_psql(lab: Option<&str>, node: Option<&str>) -> Result<u8> {
         variables.retain(|(name, _)| name != "PGTARGETSESSIONATTRS");
         variables.extend([("PGHOST".to_owned(), host.to_owned()), ("PGPORT".to_owned(), port.to_owned())]);
     }
-    run_program(environment::command(&["psql".to_owned()], &variables, None)).await
+    let argv = [&["psql".to_owned()], arguments].concat();
+    run_program(environment::command(&argv, &variables, None)).await
 }
 
 /// Runs a program and returns its exit code, or 128 + signal as a shell does. The program handles signals itself.

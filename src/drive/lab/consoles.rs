@@ -3,6 +3,7 @@
 //! A persistent session opens with its first statement and is one connection until it is closed: by the end of the lesson
 //! or of the lab, by a reset, by an answer that came too late, or by the server, which may do that at any time.
 //! If the server ends it while it is idle, its next statement fails with the server's error, as for any client; the one after that opens it again.
+//! A lesson that has seen the session close is spared that error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,11 +15,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::drive::{ActionResult, Context, Failure, Operation, Result};
 use crate::model::commands::Sql;
+use crate::model::commands::action::SqlRights;
 use crate::model::lab::messages::{Msg, OpOutput};
 use crate::model::nodes::sql_result::{SessionState, SqlResult};
 use crate::model::{NodeName, lock_ignoring_poison};
 use crate::pg::console::{Console, Privileges, QueryLimits, QueryResponse, ServerMessage};
 use crate::pg::control::ControlError;
+use crate::pg::sql::learner;
 use crate::runtime::Nodes;
 
 /// How long a statement in a persistent session may run: some sessions are there to show a commit that waits.
@@ -36,24 +39,28 @@ pub struct Consoles {
 /// A statement, and where its answer goes.
 type StatementRequest = (String, oneshot::Sender<Result<QueryResponse>>);
 
-/// `opens`: the session isn't there yet, and is opened now. `lesson`: with a lesson's rights.
+/// `opens_session`: the session isn't there yet, and is opened now.
 pub async fn run_console_sql(
     op: &Operation<impl Nodes>,
     sql: &Sql,
     opens_session: bool,
-    with_lesson_privileges: bool,
+    rights: SqlRights,
 ) -> ActionResult {
     let (lab, Sql { node, session, text }) = (&op.lab, sql);
     op.steps.record_sql(node, text);
+    let privileges = match rights {
+        SqlRights::Superuser => Privileges::Owner,
+        SqlRights::Lesson => Privileges::Lesson(&lab.passwords.lesson),
+        // A session keeps its role for later statements.
+        SqlRights::Learner if session.is_none() && learner::is_safe_for_superuser(text) => Privileges::Owner,
+        SqlRights::Learner => Privileges::Learner(&lab.passwords.lesson),
+    };
     let result = match session {
         None => {
-            let (rights, limits) = (lab.sql_privileges(with_lesson_privileges), QueryLimits::default());
-            require_outcome(lab.control_connection(node)?.run_sql_text(rights, text, limits).await?, limits.time)?
+            let limits = QueryLimits::default();
+            require_outcome(lab.control_connection(node)?.run_sql_text(privileges, text, limits).await?, limits.time)?
         }
-        Some(session) => {
-            run_sql_in_session(lab, sql, session, opens_session.then(|| lab.sql_privileges(with_lesson_privileges)))
-                .await?
-        }
+        Some(session) => run_sql_in_session(lab, sql, session, opens_session.then_some(privileges)).await?,
     };
     lab.sample_node(node).await;
     Ok(OpOutput::Sql(result))
@@ -67,6 +74,13 @@ fn require_outcome(answer: QueryResponse, limit: Duration) -> Result<SqlResult> 
     }
     let why = answer.lost.unwrap_or_else(|| format!("timed out after {} s without an answer", limit.as_secs()));
     Err(Failure(format!("{why}. The statement may still run or have committed: check before you run it again")))
+}
+
+/// Lets this statement open a new session, if the server has ended its old one.
+pub fn forget_session_end(lab: &Context<impl Nodes>, sql: &Sql) {
+    if let Some(session) = &sql.session {
+        lock_ignoring_poison(&lab.consoles).ended.remove(session);
+    }
 }
 
 /// What a statement gets if its session has ended on its node since the last one; each end is reported once.

@@ -57,10 +57,18 @@ impl NodeName {
     }
 }
 
-/// The text is not a valid node name.
+/// The text is not a valid node name. Groups, regions and backups have names of the same form.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` can't be a node's name: use 1 to 32 of a-z, 0-9 and _, beginning with a letter")]
+#[error("`{0}` can't be a name: {rule}", rule = name_rule(.0))]
 pub struct BadNodeName(String);
+
+fn name_rule(text: &str) -> &'static str {
+    if RESERVED.contains(&text) {
+        "commands use that word"
+    } else {
+        "use 1 to 32 of a-z, 0-9 and _, beginning with a letter"
+    }
+}
 
 /// Words of the command language that a node's name would be confused with.
 const RESERVED: [&str; 12] =

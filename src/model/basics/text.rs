@@ -46,6 +46,20 @@ pub fn escape_keeping_newlines(text: &str) -> String {
     joined(text.split('\n').map(|line| escape_control_chars(line.strip_suffix('\r').unwrap_or(line))), "\n")
 }
 
+/// A file's name without its directory and without `.toml`, in any case.
+pub fn toml_file_stem(path: &str) -> &str {
+    let name = path.rsplit('/').next().unwrap_or_default();
+    match name.rsplit_once('.') {
+        Some((stem, extension)) if extension.eq_ignore_ascii_case("toml") => stem,
+        _ => name,
+    }
+}
+
+/// A part of what the user typed, for a message: short, safe for a terminal, and between backticks.
+pub fn quote_input(text: &str) -> String {
+    format!("`{}`", escape_control_chars(&clip_chars(text, 40)))
+}
+
 /// The first `most` characters, and an ellipsis if there are more.
 pub fn clip_chars(text: &str, most: usize) -> String {
     text.char_indices().nth(most).map_or_else(|| text.to_owned(), |(at, _)| format!("{}…", &text[..at]))

@@ -156,10 +156,22 @@ pub enum Action {
     /// Commits one transaction, and records its messages.
     Trace(TracePlan),
     Verify(Vec<NodeName>),
-    /// `opens`: the session must be opened first. `lesson`: with a lesson's privileges, which are limited to the lab's database.
     Sql {
         sql: Sql,
+        /// Whether its session must be opened first.
         opens: bool,
-        lesson: bool,
+        /// Whether it fails if the server has ended its session since the last statement. Otherwise it runs in a new one.
+        reports_session_end: bool,
+        rights: SqlRights,
     },
+}
+
+/// Whose rights a statement has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SqlRights {
+    Superuser,
+    /// Those of the lesson's role, which are limited to the lab's database.
+    Lesson,
+    /// The same, and the administration that can't run a program or reach a file: for the learner in an untrusted lesson.
+    Learner,
 }

@@ -3,10 +3,11 @@
 use crate::model::archive::archiver::CommandKind;
 use crate::model::archive::segment::Segment;
 use crate::model::archive::{ArchiveMode, ONE_GROUP_ONLY};
-use crate::model::basics::text::{format_bytes, joined};
+use crate::model::basics::text::{format_bytes, joined, quote_input};
 use crate::model::basics::units::{SIZES, parse_quantity};
 use crate::model::commands::CommandOrigin;
 use crate::model::commands::action::Action;
+use crate::model::commands::arguments::{ArgCursor, ArgumentError};
 use crate::model::commands::checks::{require_node, require_primary, require_running, require_stable_topology};
 use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope};
 use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
@@ -73,9 +74,13 @@ spellings! {
 }
 
 /// A limit has whole megabytes, and at least one.
-fn parse_limit(args: &str) -> Option<C> {
-    let bytes = parse_quantity(args.strip_prefix("limit ")?.trim(), SIZES)? >> 20 << 20;
-    (bytes > 0).then_some(C::Limit(bytes))
+fn parse_limit(args: &str) -> Result<C, ArgumentError> {
+    let (size, _): (String, _) = ArgCursor(args).skip_keyword("limit")?.parse_remainder()?;
+    match parse_quantity(&size, SIZES).map(|bytes| bytes >> 20 << 20) {
+        Some(0) => Err(format!("{} is less than the lowest limit, 1MB", quote_input(&size)).into()),
+        Some(bytes) => Ok(C::Limit(bytes)),
+        None => Err(format!("{} is not a size such as 100MB or 2GB", quote_input(&size)).into()),
+    }
 }
 
 impl C {

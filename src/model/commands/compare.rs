@@ -1,6 +1,7 @@
 //! `compare`: benchmarks several alternatives side by side.
 
 use crate::model::commands::action::Action;
+use crate::model::commands::arguments::{ArgCursor, ArgumentError};
 use crate::model::commands::checks::{require_idle_subscriptions, require_primary, require_stable_topology};
 use crate::model::commands::facts::{CommandFacts, CommandScope};
 use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
@@ -18,10 +19,15 @@ pub struct CompareCommand(pub ComparisonSubject);
 
 spellings! {
     CompareCommand;
-    "compare" "reads | statements | wal | rules | regions" "measure side by side. reads: from one server, two and three; statements: 100 rows written and read in different ways over links of 0, 10 and 80 ms; wal: what replication sends for 1,000 rows; rules: what each rule costs and protects; regions: what clients of each region wait for" by (|a: &str| a.parse().ok().map(CompareCommand)):
+    "compare" "reads | statements | wal | rules | regions" "measure side by side. reads: from one server, two and three; statements: 100 rows written and read in different ways over links of 0, 10 and 80 ms; wal: what replication sends for 1,000 rows; rules: what each rule costs and protects; regions: what clients of each region wait for" by parse_subject:
     display {
         Self(subject) => ("compare {subject}"),
     }
+}
+
+fn parse_subject(args: &str) -> Result<CompareCommand, ArgumentError> {
+    let (subject, _) = ArgCursor(args).parse_remainder()?;
+    Ok(CompareCommand(subject))
 }
 
 impl CompareCommand {

@@ -38,21 +38,31 @@ const CONNINFO: [&str; 5] = ["application_name", "host", "password", "port", "us
 /// Allowed authentication methods. `trust` would admit every user of this machine.
 const METHODS: [&str; 4] = ["md5", "peer", "reject", "scram-sha-256"];
 
-/// Whether an untrusted lesson may write this line: it has the file's own form, reads no other file and doesn't open the server.
-pub(super) fn is_safe_config_line(file: ConfigFile, line: &str) -> bool {
-    let plain = !line.chars().any(char::is_control) && !line.contains('#');
-    plain
-        && match file {
-            ConfigFile::Settings => {
-                parse_conf_assignment(line).is_some_and(|(name, value)| name != UPSTREAM || names_only_lab_hosts(value))
+/// Refuses a line that an untrusted lesson may not write: it must have the file's own form, read no other file and not open the server.
+pub(super) fn validate_config_line(file: ConfigFile, line: &str) -> Result<(), String> {
+    if line.contains(|c: char| c.is_control() || c == '#') {
+        return Err("write one line, without a comment".to_owned());
+    }
+    let fields: Vec<&str> = line.split_whitespace().collect();
+    let why = match file {
+        ConfigFile::Settings => match parse_conf_assignment(line) {
+            None => "the line is not SETTING = VALUE".to_owned(),
+            Some((UPSTREAM, value)) if !names_only_lab_hosts(value) => {
+                format!("{UPSTREAM} takes {{to NODE}} and {} here, and no host outside the lab", CONNINFO.join(", "))
             }
-            ConfigFile::Hba => {
-                let fields: Vec<&str> = line.split_whitespace().collect();
-                let known = fields.last().is_some_and(|method| METHODS.contains(method));
-                known && fields.len() > 3 && ["host", "local"].contains(&fields[0]) && !line.contains('@')
-            }
-            ConfigFile::StandbySignal => line.is_empty(),
+            Some(_) => return Ok(()),
+        },
+        ConfigFile::Hba if fields.len() < 4 || !["host", "local"].contains(&fields[0]) => {
+            "the line is not `host` or `local` with a database, a user and a method".to_owned()
         }
+        ConfigFile::Hba if !fields.last().is_some_and(|method| METHODS.contains(method)) => {
+            format!("the line must end with one of the methods {}", METHODS.join(", "))
+        }
+        ConfigFile::Hba if line.contains('@') => "`@` would include another file".to_owned(),
+        ConfigFile::StandbySignal if !line.is_empty() => "standby.signal is empty, and takes no line".to_owned(),
+        ConfigFile::Hba | ConfigFile::StandbySignal => return Ok(()),
+    };
+    Err(why)
 }
 
 /// A host is a name without a dot, and no address: it can't be on the internet.

@@ -1,6 +1,8 @@
 //! `exam`: the shop, a script that ships with the lab, runs one trial with a connection string.
 
+use crate::model::basics::text::quote_input;
 use crate::model::commands::CommandOrigin;
+use crate::model::commands::arguments::{ArgCursor, ArgumentError, require};
 use crate::model::commands::checks::{require_primary, require_stable_topology};
 use crate::model::commands::facts::{CommandFacts, CommandScope};
 use crate::model::commands::handler::{CommandHandler, Started, ValidationResult};
@@ -34,18 +36,22 @@ spellings! {
     }
 }
 
-fn parse(text: &str) -> Option<ExamCommand> {
-    let mut words = text.split_whitespace();
-    let trial = words.next()?.parse().ok()?;
+fn parse(text: &str) -> Result<ExamCommand, ArgumentError> {
+    let (trial, rest) = ArgCursor(text).parse_next_word()?;
     let is_plain =
         |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-,".contains(c));
-    let pair = |word: &str| {
-        let (keyword, value) = word.split_once('=').filter(|(keyword, value)| is_plain(keyword) && is_plain(value))?;
-        Some((keyword.to_owned(), value.to_owned()))
-    };
-    let command = ExamCommand(trial, words.map(pair).collect::<Option<_>>()?);
-    let has_host = command.conninfo_hosts().next().is_some();
-    has_host.then_some(command)
+    let mut pairs = Vec::new();
+    for word in rest.0.split_whitespace() {
+        let pair = word.split_once('=').filter(|(keyword, value)| is_plain(keyword) && is_plain(value));
+        let (keyword, value) = pair.ok_or_else(|| {
+            format!("{} is not KEYWORD=VALUE, of letters, digits, `_`, `-` and commas", quote_input(word))
+        })?;
+        pairs.push((keyword.to_owned(), value.to_owned()));
+    }
+
+    let command = ExamCommand(trial, pairs);
+    require(command.conninfo_hosts().next().is_some(), "the connection string has no host=")?;
+    Ok(command)
 }
 
 fn validate_conninfo_option(keyword: &str, value: &str) -> ValidationResult {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::model::Model;
 use crate::model::commands::facts::{CommandFacts, CommandScope};
-use crate::model::commands::{Command, CommandSpec};
+use crate::model::commands::{Command, CommandSpec, ParseCommandError};
 use crate::model::nodes::topology::GroupName;
 
 /// A command for one group.
@@ -75,11 +75,15 @@ fn group_preposition_for_verb(verb: &str) -> Option<&'static str> {
     PREPOSITIONS.iter().find(|(_, verbs)| verbs.contains(&verb)).map(|(word, _)| *word)
 }
 
-/// Parses a command that ends with its group.
-pub(super) fn parse_with_group_suffix(text: &str) -> Option<Command> {
+/// Parses a command that ends with its group; None if the text doesn't end so.
+pub(super) fn parse_with_group_suffix(text: &str) -> Option<Result<Command, ParseCommandError>> {
     let (rest, group) = text.trim().rsplit_once(char::is_whitespace)?;
-    let (rest, given) = rest.trim().rsplit_once(char::is_whitespace).unwrap_or(("", rest.trim()));
+    let (rest, preposition) = rest.trim().rsplit_once(char::is_whitespace)?;
     let verb = text.split_whitespace().next()?;
-    let command = group_preposition_for_verb(verb).filter(|word| *word == given).and_then(|_| rest.parse().ok())?;
-    Some(GroupCommand { group: group.parse().ok()?, command: Box::new(command) }.into())
+    if group_preposition_for_verb(verb) != Some(preposition) {
+        return None;
+    }
+
+    let group = group.parse().ok()?;
+    Some(rest.parse().map(|command| GroupCommand { group, command: Box::new(command) }.into()))
 }

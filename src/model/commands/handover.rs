@@ -1,8 +1,9 @@
 //! Promotion, switchover, failover and fencing. `failover/poll_standbys` continues a failover once the standbys have answered.
 
 use crate::model::basics::text::format_bytes;
-use crate::model::basics::units;
+use crate::model::basics::text::quote_input;
 use crate::model::commands::action::Action;
+use crate::model::commands::arguments::{ArgCursor, ArgumentError, parse_time};
 use crate::model::commands::checks::{
     is_streaming, require_member, require_node, require_none_in_progress, require_promotable, require_running,
     require_stable_topology, require_up,
@@ -87,22 +88,20 @@ impl Command {
     }
 }
 
-fn parse_auto_failover(args: &str) -> Option<C> {
-    let mut words = args.split_whitespace();
-    words.next().filter(|word| *word == "on")?;
+fn parse_auto_failover(args: &str) -> Result<C, ArgumentError> {
+    let mut words = ArgCursor(args).skip_keyword("on")?.0.split_whitespace();
     let mut auto = AutoFailover::default();
     while let Some(word) = words.next() {
         match word {
-            "timeout" => {
-                let ms = units::parse_quantity(words.next()?, units::TIMES)? / 1_000;
-                auto.timeout_ms = Some(ms).filter(|ms| (100..=600_000).contains(ms))?;
-            }
+            "timeout" => auto.timeout_ms = parse_time(words.next().unwrap_or_default(), 100_000..=600_000_000)? / 1_000,
             "no-fence" => auto.fence = false,
             "allow-loss" => auto.allow_loss = true,
-            _ => return None,
+            _ => {
+                return Err(format!("expected `timeout`, `no-fence` or `allow-loss`, not {}", quote_input(word)).into());
+            }
         }
     }
-    Some(C::AutoFailover(Some(auto)))
+    Ok(C::AutoFailover(Some(auto)))
 }
 
 impl CommandHandler for C {

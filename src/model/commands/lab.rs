@@ -5,7 +5,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::model::basics::text::count_with_noun;
-use crate::model::commands::action::Action;
+use crate::model::commands::action::{Action, SqlRights};
+use crate::model::commands::arguments::{ArgCursor, Argument as _, ArgumentError};
 use crate::model::commands::checks::require_node;
 use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope, PrimaryEffect};
 use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
@@ -13,7 +14,8 @@ use crate::model::commands::syntax::spellings;
 use crate::model::commands::{Command, CommandOrigin};
 use crate::model::lab::journal::Tone;
 use crate::model::lab::messages::{Effect, OpOutput};
-use crate::model::lessons::script::summarize_result;
+use crate::model::lessons::condition::SESSION_NAME_RULE;
+use crate::model::lessons::script::{Script, summarize_result};
 use crate::model::nodes::sql_result::SqlResult;
 use crate::model::nodes::topology::lab_identity_text;
 use crate::model::primaries::row_changes;
@@ -97,11 +99,18 @@ impl Command {
     }
 }
 
-fn parse_sql_command(args: &str) -> Option<C> {
-    let (target, text) = args.split_once(char::is_whitespace)?;
-    let (node, session) = target.split_once(':').map_or((target, None), |(node, session)| (node, Some(session)));
-    let session = session.map(str::parse).transpose().ok()?;
-    Some(C::Sql(Sql { node: node.parse().ok()?, session, text: text.trim().to_owned() }))
+fn parse_sql_command(args: &str) -> Result<C, ArgumentError> {
+    let (target, rest): (String, _) = ArgCursor(args).parse_next_word()?;
+    let (node, session) = match target.split_once(':') {
+        Some((node, session)) => {
+            let session = session.parse().map_err(|_| SESSION_NAME_RULE.to_owned())?;
+            (node, Some(session))
+        }
+        None => (target.as_str(), None),
+    };
+    let node = NodeName::parse_argument(node)?;
+    let (text, _) = rest.parse_remainder()?;
+    Ok(C::Sql(Sql { node, session, text }))
 }
 
 impl CommandHandler for C {
@@ -130,7 +139,9 @@ impl CommandHandler for C {
             Self::Reset => Action::Reset(model.shared.topology.clone()),
             Self::Sql(sql) => {
                 let opens = sql.session.as_ref().is_some_and(|name| !model.shared.has_session(name));
-                Action::Sql { sql, opens, lesson: model.shared.has_lesson_rights(origin) }
+                let is_end_known = origin == CommandOrigin::Script
+                    && sql.session.as_ref().is_some_and(|name| model.shared.has_lesson_accepted_end_of(name));
+                Action::Sql { sql, opens, reports_session_end: !is_end_known, rights: model.shared.sql_rights(origin) }
             }
         }))
     }
@@ -177,8 +188,7 @@ impl CommandHandler for C {
             (Self::Verify, _) => describe_verdict(model),
             (Self::Sql(Sql { node, .. }), OpOutput::Sql(result)) => match &result.error {
                 Some((state, message)) => {
-                    let is_limited = state == "42501" && model.shared.has_lesson_rights(CommandOrigin::User);
-                    let hint = if is_limited { "; in this lesson file, superuser SQL needs --allow-shell" } else { "" };
+                    let hint = if state == "42501" { advice_on_missing_rights(model, ended.op.origin) } else { "" };
                     let restore = model.node(node).and_then(|node| model.restore_of(node));
                     let is_locked =
                         ["55P03", "57014"].contains(&state.as_str()) && restore.is_some_and(|r| !r.locked.is_empty());
@@ -195,6 +205,19 @@ impl CommandHandler for C {
             }
             (Self::Sql(_) | Self::Heartbeat(_), _) => (Tone::Plain, format!("{self}: done")),
         }
+    }
+}
+
+/// What gives a statement from this origin the rights of a superuser; empty if it has them.
+fn advice_on_missing_rights(model: Model, origin: CommandOrigin) -> &'static str {
+    let has_consent = model.shared.lesson().is_some_and(|lesson| lesson.has_consent);
+    match model.shared.sql_rights(origin) {
+        SqlRights::Superuser => "",
+        // A lesson may show this error on purpose.
+        SqlRights::Lesson if model.shared.lesson().is_some_and(Script::expects_sql_error) => "",
+        SqlRights::Lesson => "; a lesson's own SQL is never a superuser's: use `shell NODE psql -c ...`",
+        SqlRights::Learner if has_consent => "; as in the student's copy, only the shell's psql is a superuser",
+        SqlRights::Learner => "; in this lesson file, superuser SQL needs --allow-shell",
     }
 }
 

@@ -1,14 +1,16 @@
 //! Links and their faults. `start` records a fault at once, so that the next command adds to it; each action carries all faults.
 
+use crate::model::basics::text::quote_input;
 use crate::model::basics::text::singular_or_plural;
-use crate::model::basics::units::{self, TIMES};
 use crate::model::commands::action::Action;
+use crate::model::commands::arguments::{Argument as _, ArgumentError, parse_time, require};
 use crate::model::commands::checks::require_node;
 use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope};
 use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
 use crate::model::commands::syntax::spellings;
 use crate::model::commands::{Command, CommandOrigin};
 use crate::model::lab::journal::Tone;
+use crate::model::network::links::LinkDelay;
 use crate::model::network::links::{self, DirectionFaults, LinkEnd, LinkFaultKind, LinkSelector};
 use crate::model::nodes::sample::NodeState;
 use crate::model::{Model, ModelMut, Node, NodeName};
@@ -70,35 +72,38 @@ impl Command {
 }
 
 /// A single end would mean all its links: that is `isolate`.
-fn parse_fault_command(parse_fault: LinkFaultKind, args: &str) -> Option<C> {
-    let which = args.parse().ok().filter(|which| !matches!(which, LinkSelector::Of(_)))?;
-    Some(C::Inject(parse_fault, which))
+fn parse_fault_command(fault: LinkFaultKind, args: &str) -> Result<C, ArgumentError> {
+    let which = LinkSelector::parse_argument(args)?;
+    require(!matches!(which, LinkSelector::Of(_)), "a link has two ends, as in `p s1`")?;
+    Ok(C::Inject(fault, which))
 }
 
 /// The links, and from the first digit on the amount: names begin with a letter.
-fn split_links_and_amount(args: &str) -> Option<(&str, &str)> {
+fn split_links_and_amount<'a>(args: &'a str, example: &str) -> Result<(&'a str, &'a str), ArgumentError> {
     let starts_number =
         |(at, blank): &(usize, &str)| args[at + blank.len()..].starts_with(|c: char| c.is_ascii_digit());
-    let (at, _) = args.match_indices(char::is_whitespace).find(starts_number)?;
-    Some(args.split_at(at))
+    let Some((at, _)) = args.match_indices(char::is_whitespace).find(starts_number) else {
+        return Err(format!("the link must be followed by a positive number with its unit, such as {example}").into());
+    };
+    let (links, amount) = args.split_at(at);
+    Ok((links, amount.trim()))
 }
 
-fn parse_slow(args: &str) -> Option<C> {
-    let (which, time) = split_links_and_amount(args)?;
-    parse_fault_command(LinkFaultKind::Slow(time.trim().parse().ok()?), which)
+fn parse_slow(args: &str) -> Result<C, ArgumentError> {
+    let (which, time) = split_links_and_amount(args, "80ms")?;
+    parse_fault_command(LinkFaultKind::Slow(LinkDelay::parse_argument(time)?), which)
 }
 
-fn parse_expire(args: &str) -> Option<C> {
-    let (which, time) = split_links_and_amount(args)?;
-    parse_fault_command(
-        LinkFaultKind::Expire(units::parse_quantity(time.trim(), TIMES).filter(|us| MIN_LIFETIME_US <= *us)?),
-        which,
-    )
+fn parse_expire(args: &str) -> Result<C, ArgumentError> {
+    let (which, time) = split_links_and_amount(args, "30s")?;
+    parse_fault_command(LinkFaultKind::Expire(parse_time(time, MIN_LIFETIME_US..=u64::MAX)?), which)
 }
 
-fn parse_throttle(args: &str) -> Option<C> {
-    let (which, rate) = split_links_and_amount(args)?;
-    parse_fault_command(LinkFaultKind::Throttle(links::rate(rate.trim())?), which)
+fn parse_throttle(args: &str) -> Result<C, ArgumentError> {
+    let (which, rate) = split_links_and_amount(args, "1MB/s")?;
+    let bytes = links::rate(rate)
+        .ok_or_else(|| format!("{} is not a rate above 0, such as 1MB/s or 64kB/s", quote_input(rate)))?;
+    parse_fault_command(LinkFaultKind::Throttle(bytes), which)
 }
 
 impl CommandHandler for C {

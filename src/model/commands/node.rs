@@ -1,13 +1,15 @@
 //! Commands for one node: its processes, replay and settings. The journal message for each says which other servers notice at once.
 
 use crate::model::basics::text::is_setting_name;
+use crate::model::basics::text::quote_input;
 use crate::model::basics::text::{count_with_noun, singular_or_plural};
 use crate::model::commands::action::Action;
+use crate::model::commands::arguments::{ArgCursor, ArgumentError};
 use crate::model::commands::checks::{
     require_down, require_node, require_nodes, require_not_rejoining, require_running, require_up, unknown_state_error,
 };
 use crate::model::commands::config_line::{
-    ConfigFile, UPSTREAM, conninfo_node, is_safe_config_line, parse_conf_assignment, unquoted,
+    ConfigFile, UPSTREAM, conninfo_node, parse_conf_assignment, unquoted, validate_config_line,
 };
 use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope, PrimaryEffect, ProcessEffect};
 use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
@@ -142,27 +144,36 @@ impl Command {
             return Some((name, value, SettingContext::Reload));
         }
         let Self::Node(C::File { file: ConfigFile::Settings, line, .. }) = self else { return None };
-        // `primary_conninfo` has a check of its own: `is_safe_config_line`.
+        // `primary_conninfo` has a check of its own: `validate_config_line`.
         parse_conf_assignment(line)
             .filter(|(name, _)| *name != UPSTREAM)
             .map(|(name, value)| (name, value, SettingContext::Start))
     }
 }
 
-fn parse_set(args: &str) -> Option<C> {
-    let (name, rest) = args.split_once(|c: char| c.is_whitespace() || c == '=')?;
+fn parse_set(args: &str) -> Result<C, ArgumentError> {
+    let Some((name, rest)) = args.split_once(|c: char| c.is_whitespace() || c == '=') else {
+        return Err("the value is missing".to_owned().into());
+    };
+    if !is_setting_name(name) {
+        return Err(format!("{} is not the name of a setting", quote_input(name)).into());
+    }
+
     let rest = rest.trim().trim_start_matches('=').trim();
     let on_node = rest.rsplit_once(" on ").and_then(|(value, node)| Some((value.trim(), Some(node.parse().ok()?))));
     let (value, node) = on_node.unwrap_or((rest, None));
-    is_setting_name(name).then(|| C::Set { name: name.to_ascii_lowercase(), value: unquoted(value).to_owned(), node })
+    Ok(C::Set { name: name.to_ascii_lowercase(), value: unquoted(value).to_owned(), node })
 }
 
-fn parse_file_command(args: &str) -> Option<C> {
-    let (name, rest) = args.split_once(char::is_whitespace)?;
-    let (file, line) = rest.trim().split_once(char::is_whitespace).unwrap_or((rest.trim(), ""));
-    let (node, file) = (name.parse().ok()?, ConfigFile::ALL.into_iter().find(|known| known.file_name() == file)?);
-    let line = line.trim();
-    is_safe_config_line(file, line).then(|| C::File { node, file, line: line.to_owned() })
+fn parse_file_command(args: &str) -> Result<C, ArgumentError> {
+    let (node, rest) = ArgCursor(args).parse_next_word()?;
+    let (name, ArgCursor(line)): (String, _) = rest.parse_next_word()?;
+    let Some(file) = ConfigFile::ALL.into_iter().find(|known| known.file_name() == name) else {
+        let known = ConfigFile::ALL.map(ConfigFile::file_name).join(", ");
+        return Err(format!("{} is not one of {known}", quote_input(&name)).into());
+    };
+    validate_config_line(file, line)?;
+    Ok(C::File { node, file, line: line.to_owned() })
 }
 
 impl CommandHandler for C {
@@ -430,7 +441,7 @@ mod tests {
             "s1 postgresql.conf primary_conninfo = '{to p} application_name=a'",
         ];
         for line in accepted {
-            let command = parse_file_command(line).unwrap_or_else(|| panic!("{line} is refused"));
+            let command = parse_file_command(line).unwrap_or_else(|why| panic!("{line}: {why:?}"));
             assert_eq!(command.to_string(), format!("file {line}"));
         }
         let refused = [
@@ -451,7 +462,7 @@ mod tests {
             "s1 postgresql.conf primary_conninfo = '{to p} passfile=/etc/passwd'",
         ];
         for line in refused {
-            assert!(parse_file_command(line).is_none(), "{line} is accepted");
+            assert!(parse_file_command(line).is_err(), "{line} is accepted");
         }
         let setting = |line| {
             Command::from(parse_file_command(line).unwrap())

@@ -1,7 +1,8 @@
 //! Regions: outages, partitions and the delays between regions.
 
-use crate::model::basics::units::{self, TIMES, format_exact};
+use crate::model::basics::units::{TIMES, format_exact};
 use crate::model::commands::action::Action;
+use crate::model::commands::arguments::{ArgCursor, ArgumentError, parse_time};
 use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope};
 use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
 use crate::model::commands::syntax::spellings;
@@ -70,10 +71,13 @@ impl Command {
     }
 }
 
-fn parse_distance(args: &str) -> Option<C> {
-    let [one, other, time] = args.split_whitespace().collect::<Vec<_>>()[..] else { return None };
-    let round_trip_us = units::parse_quantity(time, TIMES).filter(|us| (1..=MAX_ROUND_TRIP_US).contains(us))?;
-    Some(C::Distance { between: [one.parse().ok()?, other.parse().ok()?], round_trip_us })
+fn parse_distance(args: &str) -> Result<C, ArgumentError> {
+    let (one, rest) = ArgCursor(args).parse_next_word()?;
+    let (other, rest) = rest.parse_next_word()?;
+    let (time, rest): (String, _) = rest.parse_next_word()?;
+    let round_trip_us = parse_time(&time, 1..=MAX_ROUND_TRIP_US)?;
+    rest.require_end()?;
+    Ok(C::Distance { between: [one, other], round_trip_us })
 }
 
 impl CommandHandler for C {

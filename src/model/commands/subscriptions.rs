@@ -1,7 +1,7 @@
 //! Subscriptions between groups: create, drop and reconnect them, and skip a change.
 
 use crate::model::commands::CommandOrigin;
-use crate::model::commands::action::Action;
+use crate::model::commands::action::{Action, SqlRights};
 use crate::model::commands::checks::{require_idle_subscriptions, require_primary, require_stable_topology};
 use crate::model::commands::facts::{CommandFacts, CommandScope, NodeScope};
 use crate::model::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
@@ -116,7 +116,7 @@ impl CommandHandler for C {
                 text: text.clone(),
                 nodes: subscribed_primaries(model.view()),
                 placed: all_subscriptions(model.view())?,
-                lesson: model.shared.has_lesson_rights(origin),
+                lesson: model.shared.sql_rights(origin) != SqlRights::Superuser,
             },
             Self::ConflictPolicy(policy) => {
                 Action::SetConflictPolicy { nodes: subscribed_primaries(model.view()), policy: *policy }

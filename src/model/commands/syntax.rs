@@ -1,8 +1,7 @@
 //! Command syntax: one table for each family gives its help, its parser and its `Display`.
 
-use std::str::FromStr;
-
 use crate::model::commands::Command;
+use crate::model::commands::arguments::ArgumentError;
 
 /// One verb of the table of commands.
 #[derive(Debug)]
@@ -13,8 +12,8 @@ pub struct CommandSpec {
     pub usage: &'static str,
     /// What the command does, in one sentence.
     pub help: &'static str,
-    /// Reads the arguments; None if the verb doesn't take them.
-    pub(super) parse: fn(&str) -> Option<Command>,
+    /// Reads the arguments. The error says what is wrong with them.
+    pub(super) parse: fn(&str) -> Result<Command, ArgumentError>,
 }
 
 /// Generates `SPELLINGS` and `Display` of a family. A row has the verb, its usage and its help, and then its forms:
@@ -26,14 +25,15 @@ pub struct CommandSpec {
 /// ```
 ///
 /// The table reads a form from left to right, and writes it from right to left: a variant without a form doesn't compile. In a form a
-/// name stands for one word, and `(name..)` for the rest of the line, each by its type's `FromStr` and `Display`. `if` limits what is read.
+/// name stands for one word, and `(name..)` for the rest of the line, each by its type's `Argument` and `Display`. `if` limits what is read, and is
+/// followed by the message for a value beyond the limit. If no form fits, the error is that of the forms which read furthest.
 ///
 /// A verb whose arguments are more than words names its parser with `by`. The arms under `display` write its variants.
 macro_rules! spellings {
     (
         $family:ident;
         $($verb:literal $usage:literal $help:literal $(by $parser:tt)?:
-            $([$($part:tt)*] $(if $limit:expr)? => $variant:ident $(($($fields:tt)*))? $({$($named:tt)*})?;)*
+            $([$($part:tt)*] $(if $limit:expr, $beyond_limit:literal)? => $variant:ident $(($($fields:tt)*))? $({$($named:tt)*})?;)*
         )*
         $(display { $($pattern:pat => ($($format:tt)*),)* })?
     ) => {
@@ -41,12 +41,20 @@ macro_rules! spellings {
             verb: $verb,
             usage: $usage,
             help: $help,
-            parse: |text| None$(.or_else(|| {
-                let words = $crate::model::commands::syntax::ArgCursor(text);
-                $(spellings!(read words $part);)*
-                let is_read = words.0.is_empty() $(&& $limit)?;
-                is_read.then(|| $family::$variant $(($($fields)*))? $({$($named)*})?)
-            }))*$(.or_else(|| $parser(text)))?.map($family::into),
+            parse: |text| {
+                use $crate::model::commands::arguments;
+                let forms: &[arguments::Form<$family>] = &[
+                    $(|text| {
+                        let words = arguments::ArgCursor(text);
+                        $(spellings!(read words $part);)*
+                        words.require_end()?;
+                        $(arguments::require($limit, $beyond_limit)?;)?
+                        Ok($family::$variant $(($($fields)*))? $({$($named)*})?)
+                    },)*
+                    $($parser)?
+                ];
+                arguments::parse_first_form(forms, text).map($family::into)
+            },
         }),*];
 
         impl std::fmt::Display for $family {
@@ -69,21 +77,3 @@ macro_rules! spellings {
     (value $part:tt) => { $part };
 }
 pub(super) use spellings;
-
-/// The arguments that aren't read yet, without whitespace around them.
-pub(super) struct ArgCursor<'a>(pub &'a str);
-
-impl ArgCursor<'_> {
-    pub fn parse_next_word<T: FromStr>(self) -> Option<(T, Self)> {
-        let (word, rest) = self.0.split_once(char::is_whitespace).unwrap_or((self.0, ""));
-        Some((ArgCursor(word).parse_remainder()?.0, Self(rest.trim_start())))
-    }
-
-    pub fn skip_keyword(self, keyword: &str) -> Option<Self> {
-        self.parse_next_word::<String>().filter(|(word, _)| word == keyword).map(|(_, rest)| rest)
-    }
-
-    pub fn parse_remainder<T: FromStr>(self) -> Option<(T, Self)> {
-        Some((self.0.parse().ok().filter(|_| !self.0.is_empty())?, Self("")))
-    }
-}

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::model::commands::CommandOrigin;
+use crate::model::commands::action::SqlRights;
 use crate::model::lab::journal::{Actor, Journal, JournalEntry, Tone};
 use crate::model::lab::messages::Platform;
 use crate::model::lessons::script::Script;
@@ -144,9 +145,15 @@ impl Shared {
         matches!((origin, &self.exam), (CommandOrigin::External(_), Some((_, Grade::Running, _))))
     }
 
-    /// Whether SQL from this origin runs as the lesson's role, and not as superuser.
-    pub fn has_lesson_rights(&self, origin: CommandOrigin) -> bool {
-        origin == CommandOrigin::Script || self.lesson().is_some_and(|lesson| lesson.limits_learner_sql)
+    /// The rights of SQL from this origin.
+    pub fn sql_rights(&self, origin: CommandOrigin) -> SqlRights {
+        if origin == CommandOrigin::Script {
+            SqlRights::Lesson
+        } else if self.lesson().is_some_and(|lesson| lesson.limits_learner_sql) {
+            SqlRights::Learner
+        } else {
+            SqlRights::Superuser
+        }
     }
 
     /// The lesson that plays, or the one that was left.

@@ -309,7 +309,7 @@ mod tests {
             ("replay_lag(s1) > 5s", "no unit of `replay_lag`"),
             ("acked > many", "not a number"),
             ("acked > 5MB", "plain count"),
-            ("state(S1) = down", "can't be a node's name"),
+            ("state(S1) = down", "can't be a name"),
             ("acked >", "compared with nothing"),
             ("state(s1) = frozn", "never `frozn`; did you mean `frozen`"),
             ("role(s1) = master", "`role` is one of primary, standby"),

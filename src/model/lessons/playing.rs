@@ -19,8 +19,9 @@ pub use your_turn::{on_shell_opened, on_user_command};
 
 use crate::model::lab::journal::{Actor, Tone};
 use crate::model::lab::messages::Effect;
+use crate::model::lessons::condition::Condition;
 use crate::model::lessons::script::{LEFT_TO_LEARNER, Script, Step, StepKind, StepProgress, StepResult};
-use crate::model::{Lab, LabStage, Stamp};
+use crate::model::{Lab, LabStage, NodeName, Stamp};
 
 /// Advances the lesson until it has to wait.
 pub fn advance_lesson(lab: &mut Lab) -> Vec<Effect> {
@@ -147,6 +148,13 @@ impl<'a> LessonRunner<'a> {
             let text = if detail.starts_with(name) { detail.clone() } else { format!("{name}: {detail}") };
             self.log_to_journal(Tone::Bad, text);
         }
+        let step = self.current_step();
+        let conditions = step.conditions().iter().chain(&step.holds);
+        let sessions: Vec<NodeName> = conditions.filter_map(Condition::session_argument).cloned().collect();
+        for session in &sessions {
+            self.lab.shared.session_checked(session);
+        }
+
         let script = self.script_mut();
         script.results.push(StepResult { ok, ms, detail, wording: user_summary, after });
         script.go_to(script.at + 1);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::basics::text::toml_file_stem;
 use crate::model::commands::{Command, CompareCommand, ProcessEffect};
 use crate::model::lessons::condition::Condition;
 use crate::model::nodes::topology::Topology;
@@ -153,6 +154,9 @@ pub struct Script {
     /// Whether the learner's SQL has only the lesson's rights: an untrusted file could have left a function or trigger for a superuser to run.
     #[serde(default, skip_serializing_if = "is_default")]
     pub limits_learner_sql: bool,
+    /// Whether the user has passed `--allow-shell`. The limit then stays only where the student's copy has it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_consent: bool,
     /// Whether the lab shows its own solution for the current goal.
     #[serde(default)]
     #[serde(rename = "shows_way")]
@@ -226,7 +230,7 @@ impl Script {
 
     /// Its name without directory and extension, safe to share.
     pub fn file_stem(&self) -> &str {
-        self.name.rsplit('/').next().unwrap_or_default().trim_end_matches(".toml")
+        toml_file_stem(&self.name)
     }
 
     /// Whether links between nodes need relays: the lesson adds faults to them, regions have latency between them, or groups subscribe to each other.
@@ -237,13 +241,6 @@ impl Script {
                 || command.link_fault().is_some_and(|(_, which)| which.includes_node_to_node_link(nodes()))
         };
         topology.needs_relays() || self.required_commands().any(between)
-    }
-
-    /// Whether any of its steps sends SQL of its own.
-    pub fn has_own_sql(&self) -> bool {
-        let has_sql = |step: &Step| step.commands().iter().any(Command::carries_sql);
-        let polls = |step: &Step| !step.queries.is_empty() || step.feedback.iter().any(|one| one.query().is_some());
-        self.steps.iter().any(|step| step.query().is_some() || polls(step) || has_sql(step))
     }
 
     /// Whether it freezes nodes.
@@ -276,11 +273,22 @@ impl Script {
 
     /// Whether a step after the current one checks the last SQL result, before other SQL runs.
     pub fn later_step_checks_sql_result(&self) -> bool {
-        const RESULT: [&str; 3] = ["sqlstate", "sql_value", "sql_rows"];
+        self.later_step_checks(&["sqlstate", "sql_value", "sql_rows"])
+    }
+
+    /// Whether the SQL of the current step is meant to fail, or may.
+    pub fn expects_sql_error(&self) -> bool {
+        let Some(step) = self.current_step() else { return false };
+        let has_error = step.query().is_some_and(|query| query.expected.error.is_some());
+        has_error || step.refused.is_some() || step.may_fail || self.later_step_checks(&["sqlstate", "session_error"])
+    }
+
+    /// Whether a step after the current one uses one of these quantities, before other SQL runs.
+    fn later_step_checks(&self, quantities: &[&str]) -> bool {
         let runs_sql = |step: &Step| step.query().is_some() || step.commands().iter().any(|c| c.sql().is_some());
         let asks = |step: &Step| {
             let mut metrics = step.conditions().iter().chain(&step.holds).map(Condition::metric).chain(&step.show);
-            metrics.any(|metric| RESULT.contains(&metric.quantity_name()))
+            metrics.any(|metric| quantities.contains(&metric.quantity_name()))
         };
         self.steps.iter().skip(self.at + 1).take_while(|step| !runs_sql(step)).any(asks)
     }

@@ -20,6 +20,9 @@ pub struct SqlSessionStatus {
     /// Its state between statements.
     #[serde(rename = "standing")]
     pub state: SessionState,
+    /// Whether a step of the lesson has seen that it is closed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_end_seen: bool,
 }
 
 impl SqlSessionStatus {
@@ -51,7 +54,14 @@ impl Shared {
         op: OpId,
         origin: CommandOrigin,
     ) {
-        let fresh = SqlSessionStatus { node: node.clone(), origin, op: None, result: None, state: SessionState::Idle };
+        let fresh = SqlSessionStatus {
+            node: node.clone(),
+            origin,
+            op: None,
+            result: None,
+            state: SessionState::Idle,
+            is_end_seen: false,
+        };
         let session = self.sessions.entry(name.clone()).or_insert_with(|| fresh.clone());
         if session.state == SessionState::Closed {
             *session = fresh;
@@ -72,6 +82,19 @@ impl Shared {
     /// Whether a session with this name is open.
     pub(in crate::model) fn has_session(&self, name: &NodeName) -> bool {
         self.sessions.get(name).is_some_and(SqlSessionStatus::is_open)
+    }
+
+    /// Records that a condition of the lesson has looked at this session.
+    pub(in crate::model) fn session_checked(&mut self, name: &NodeName) {
+        if let Some(session) = self.sessions.get_mut(name) {
+            session.is_end_seen = !session.is_open();
+        }
+    }
+
+    /// Whether the lesson has seen this session close, and its current step doesn't ask for the error that closed it.
+    pub(in crate::model) fn has_lesson_accepted_end_of(&self, name: &NodeName) -> bool {
+        let is_end_seen = self.sessions.get(name).is_some_and(|session| session.is_end_seen);
+        is_end_seen && self.script.as_ref().is_some_and(|script| !script.expects_sql_error())
     }
 
     /// Records that an idle session was disconnected, and returns its node. None if it was closed already, or if a new statement will report it.

@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::basics::text::{count_with_noun, joined};
+use crate::model::basics::text::{count_with_noun, joined, quote_input};
 use crate::model::nodes::topology::GroupName;
 use crate::model::primaries::shared_rows::DiffResult;
 
@@ -33,22 +33,22 @@ impl fmt::Display for WriteMix {
 }
 
 impl FromStr for WriteMix {
-    type Err = &'static str;
+    type Err = String;
 
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
+    fn from_str(text: &str) -> Result<Self, String> {
         let words: Vec<&str> = text.split_whitespace().collect();
         let (shares, rows) = match words[..] {
             [shares] => (shares, Some(ROWS.0)),
             [shares, "over", rows, "row" | "rows"] | [shares, "over", rows] => (shares, rows.parse().ok()),
-            _ => ("", None),
+            _ => return Err("write three shares, and optionally the rows, as in `60/30/10 over 100 rows`".to_owned()),
         };
+        let rows = rows.filter(|rows| (1..=ROWS.1).contains(rows));
+        let rows = rows.ok_or_else(|| format!("the number of rows is from 1 to {}", ROWS.1))?;
+
         let share = |part: &str| part.parse::<u32>().ok().filter(|n| *n <= 100);
-        let parts: Vec<u32> = shares.split('/').map(share).collect::<Option<_>>().unwrap_or_default();
-        match (&parts[..], rows.filter(|rows| (1..=ROWS.1).contains(rows))) {
-            ([inserts, updates, deletes], Some(rows)) if inserts + updates + deletes == 100 => {
-                Ok(Self { updates: *updates, deletes: *deletes, rows })
-            }
-            _ => Err("three shares that add up to 100, as in `60/30/10 over 100 rows`"),
+        match shares.split('/').map(share).collect::<Option<Vec<u32>>>().unwrap_or_default()[..] {
+            [inserts, updates, deletes] if inserts + updates + deletes == 100 => Ok(Self { updates, deletes, rows }),
+            _ => Err(format!("{} is not three shares that add up to 100, such as 60/30/10", quote_input(shares))),
         }
     }
 }

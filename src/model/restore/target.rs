@@ -8,6 +8,7 @@ use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use serde::{Deserialize, Serialize};
 
+use crate::model::basics::text::quote_input;
 use crate::model::basics::units::{self, TIMES};
 use crate::model::restore::BackupName;
 use crate::model::{Lsn, NodeName, Stamp};
@@ -68,14 +69,20 @@ impl PointName {
 }
 
 impl FromStr for PointName {
-    type Err = ();
+    type Err = String;
 
-    fn from_str(text: &str) -> Result<Self, ()> {
+    fn from_str(text: &str) -> Result<Self, String> {
         let is_name = text.len() < 64
             && text.starts_with(|c: char| c.is_ascii_alphabetic())
             && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"_-".contains(&b));
-        let is_reserved = KEYWORDS.contains(&text) || text == "latest";
-        (is_name && !is_reserved).then(|| Self(text.to_owned())).ok_or(())
+        let rule = if !is_name {
+            "use 1 to 63 letters, digits, `_` and `-`, beginning with a letter"
+        } else if KEYWORDS.contains(&text) || text == "latest" {
+            "`restore` uses that word"
+        } else {
+            return Ok(Self(text.to_owned()));
+        };
+        Err(format!("{} can't be the name of a restore point: {rule}", quote_input(text)))
     }
 }
 
@@ -86,30 +93,48 @@ impl fmt::Display for PointName {
 }
 
 impl FromStr for RestoreRequest {
-    type Err = ();
+    type Err = String;
 
     /// The clauses may come in any order, each once.
-    fn from_str(text: &str) -> Result<Self, ()> {
+    fn from_str(text: &str) -> Result<Self, String> {
         let words: Vec<&str> = text.split_whitespace().collect();
-        let (node, mut rest) = words.split_first().ok_or(())?;
-        let (mut backup, mut target, mut timeline, mut archives) = (None, None, None, None);
+        let (node, mut rest) = words.split_first().ok_or("the new node's name is missing")?;
+        let node = parse_name(node)?;
+        if KEYWORDS.contains(&node.as_str()) && rest.first().is_some_and(|word| !KEYWORDS.contains(word)) {
+            return Err(format!("the new node's name is missing before `{node}`"));
+        }
+
+        let mut backup = None;
+        let mut target = None;
+        let mut timeline = None;
+        let mut archives = None;
         while let Some((keyword, after)) = rest.split_first() {
             let length = after.iter().skip(1).position(|word| KEYWORDS.contains(word)).map_or(after.len(), |at| at + 1);
-            let is_new = match (*keyword, &after[..length]) {
-                ("from", [name]) => backup.replace(name.parse::<BackupName>().map_err(drop)?).is_none(),
-                ("to", words) => target.replace(parse_target(words).ok_or(())?).is_none(),
-                ("before", _) => target.replace(parse_target(&rest[..=length]).ok_or(())?).is_none(),
-                ("timeline", [which]) => timeline.replace(parse_timeline(which).ok_or(())?).is_none(),
-                ("archive", [mode @ ("on" | "off")]) => archives.replace(*mode == "on").is_none(),
-                _ => false,
+            let is_repeated = match (*keyword, &after[..length]) {
+                (other, _) if !KEYWORDS.contains(&other) => {
+                    return Err(format!(
+                        "expected `from`, `to`, `before`, `timeline` or `archive`, not {}",
+                        quote_input(other)
+                    ));
+                }
+                (_, []) => return Err(format!("an argument is missing after `{keyword}`")),
+                ("to", words) => target.replace(parse_target(words)?).is_some(),
+                ("before", _) => target.replace(parse_target(&rest[..=length])?).is_some(),
+                (_, [_, extra, ..]) => return Err(format!("unexpected argument {}", quote_input(extra))),
+                ("from", [name]) => backup.replace(parse_name(name)?).is_some(),
+                ("timeline", [which]) => timeline.replace(parse_timeline(which)?).is_some(),
+                (_, [mode @ ("on" | "off")]) => archives.replace(*mode == "on").is_some(),
+                (_, [mode]) => return Err(format!("expected `on` or `off`, not {}", quote_input(mode))),
             };
-            if !is_new {
-                return Err(());
+            if is_repeated {
+                let what =
+                    if ["to", "before"].contains(keyword) { "the target".to_owned() } else { format!("`{keyword}`") };
+                return Err(format!("{what} is given twice"));
             }
             rest = &after[length..];
         }
         Ok(Self {
-            node: node.parse::<NodeName>().map_err(drop)?,
+            node,
             backup,
             target: target.unwrap_or(Target::Latest),
             timeline: timeline.unwrap_or_default(),
@@ -118,34 +143,76 @@ impl FromStr for RestoreRequest {
     }
 }
 
-fn parse_timeline(word: &str) -> Option<TargetTimeline> {
-    match word {
-        "latest" => Some(TargetTimeline::Latest),
-        "current" => Some(TargetTimeline::Current),
-        number => number.parse::<u32>().ok().filter(|n| *n > 0).map(TargetTimeline::Number),
+fn parse_name(word: &str) -> Result<NodeName, String> {
+    word.parse::<NodeName>().map_err(|why| why.to_string())
+}
+
+fn parse_timeline(word: &str) -> Result<TargetTimeline, String> {
+    match (word, word.parse()) {
+        ("latest", _) => Ok(TargetTimeline::Latest),
+        ("current", _) => Ok(TargetTimeline::Current),
+        (_, Ok(number @ 1..)) => Ok(TargetTimeline::Number(number)),
+        _ => Err(format!("{} is not a timeline: write latest, current or a number from 1", quote_input(word))),
     }
 }
 
-fn parse_target(words: &[&str]) -> Option<Target> {
+fn parse_target(words: &[&str]) -> Result<Target, String> {
     match words {
-        ["latest"] => Some(Target::Latest),
-        ["before", "drop"] => Some(Target::BeforeDrop),
-        // Lower ids are PostgreSQL's own.
-        ["before", xid] | ["before", "xid", xid] => xid.parse::<u32>().ok().filter(|n| *n >= 3).map(Target::BeforeXid),
-        ["point", name] => name.parse().ok().map(Target::Point),
+        ["latest"] => Ok(Target::Latest),
+        ["before", "drop"] => Ok(Target::BeforeDrop),
+        ["before", "xid", xid @ ..] | ["before", xid @ ..] => match xid.join(" ").parse() {
+            // Lower ids are PostgreSQL's own.
+            Ok(xid @ 3..) => Ok(Target::BeforeXid(xid)),
+            _ => Err(format!(
+                "{} is neither `drop` nor a transaction ID from 3 to {}",
+                quote_input(&xid.join(" ")),
+                u32::MAX
+            )),
+        },
+        ["point", name] => name.parse().map(Target::Point),
         [span @ .., "ago"] => {
-            let span = span.concat().parse::<jiff::SignedDuration>().ok()?;
-            u64::try_from(span.as_micros()).ok().filter(|us| (1..1 << 48).contains(us)).map(Target::Ago)
+            let duration = span.concat().parse::<jiff::SignedDuration>().ok();
+            match duration.map(|duration| duration.as_micros()) {
+                Some(us @ 1..0x1_0000_0000_0000) => Ok(Target::Ago(us as u64)),
+                _ => Err(format!(
+                    "{} is not a past time in s, min or h, such as `30s ago`",
+                    quote_input(&words.join(" "))
+                )),
+            }
         }
-        _ => {
-            let text = words.join(" ");
-            let text = text.trim_matches(['\'', '"']);
-            let lsn = text.parse().ok().map(Target::Lsn);
-            lsn.or_else(|| parse_lab_time(text).map(Target::LabTime))
-                .or_else(|| parse_timestamp(text).map(Target::Timestamp))
-                .or_else(|| text.parse().ok().map(Target::Point))
-        }
+        _ => parse_moment(words.join(" ").trim_matches(['\'', '"'])),
     }
+}
+
+/// An LSN, a time of the journal, a timestamp or a restore point. The error is about the one that the text looks like.
+fn parse_moment(text: &str) -> Result<Target, String> {
+    if let Ok(lsn) = text.parse() {
+        return Ok(Target::Lsn(lsn));
+    }
+    if let Some(at) = parse_lab_time(text) {
+        return Ok(Target::LabTime(at));
+    }
+    if let Some(us) = parse_timestamp(text) {
+        return Ok(Target::Timestamp(us));
+    }
+    if text.matches('/').count() == 1 {
+        return text.parse::<Lsn>().map(Target::Lsn).map_err(|why| why.to_string());
+    }
+    if !text.starts_with(|c: char| c.is_ascii_digit()) {
+        return text.parse().map(Target::Point);
+    }
+
+    let has_zone_name = text.rsplit_once(' ').is_some_and(|(time, _)| parse_timestamp(time).is_some());
+    let problem = if has_zone_name {
+        "must end with the time or its offset, such as +01: names of time zones aren't accepted"
+    } else if text.contains(['-', '/']) || text.matches('.').count() > 1 {
+        "is not a valid date and time since 1970, such as 2026-01-31 13:40:00+01"
+    } else if text.contains(':') {
+        "is not a time of the journal, such as 00:41 or 1:02:03"
+    } else {
+        "doesn't say what it is: write a time like `30s ago`, or a transaction like `before 742`"
+    };
+    Err(format!("{} {problem}", quote_input(text)))
 }
 
 /// `00:41`, `00:41.5` or `1:02:03`.

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::model::basics::terms::worded;
+use crate::model::basics::text::quote_input;
 use crate::model::lab::journal::Tone;
 
 /// A failure that an application must survive.
@@ -57,7 +58,13 @@ impl FromStr for Trial {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let found = TRIALS.iter().find(|(_, name, _)| *name == text).map(|(trial, ..)| *trial);
-        found.ok_or_else(|| format!("the trials are {}", TRIALS.map(|(_, name, _)| name).join(", ")))
+        found.ok_or_else(|| {
+            format!(
+                "there is no trial {}: the trials are {}",
+                quote_input(text),
+                TRIALS.map(|(_, name, _)| name).join(", ")
+            )
+        })
     }
 }
 

@@ -7,6 +7,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::basics::text::quote_input;
 use crate::model::nodes::topology::RegionName;
 use crate::model::{NodeName, Stamp};
 
@@ -64,7 +65,10 @@ impl FromStr for ReadRoute {
     fn from_str(text: &str) -> Result<Self, String> {
         match ROUTES.iter().find(|(_, word)| *word == text) {
             Some((route, _)) => Ok(route.clone()),
-            None => text.parse().map(Self::Node).map_err(|_| format!("{text} is not a read route")),
+            None => text
+                .parse()
+                .map(Self::Node)
+                .map_err(|_| format!("{} is neither a read route nor a node", quote_input(text))),
         }
     }
 }
@@ -107,24 +111,29 @@ impl fmt::Display for ReaderPlan {
 }
 
 impl FromStr for ReaderPlan {
-    type Err = &'static str;
+    type Err = String;
 
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const USAGE: &str = "as in `4 at 100/s from standbys`";
+    fn from_str(text: &str) -> Result<Self, String> {
         let words: Vec<&str> = text.split_whitespace().collect();
-        let (clients, rest) = words.split_first().ok_or(USAGE)?;
-        let clients = clients.parse().ok().filter(|n| (1..=MAX_CLIENTS).contains(n)).ok_or(USAGE)?;
+        let (count, rest) = words.split_first().unwrap_or((&"", &[]));
+        let clients = count.parse().ok().filter(|n| (1..=MAX_CLIENTS).contains(n));
+        let clients = clients
+            .ok_or_else(|| format!("{} is not a number of readers from 1 to {MAX_CLIENTS}", quote_input(count)))?;
+
         let mut plan = Self { clients, per_second: Some(DEFAULT_RATE), route: ReadRoute::Standbys, region: None };
         for pair in rest.chunks(2) {
             match pair {
                 ["at", "max"] => plan.per_second = None,
                 ["at", rate] => {
-                    let number = rate.strip_suffix("/s").unwrap_or(rate).parse().ok();
-                    plan.per_second = Some(number.filter(|n| (1..=1_000_000).contains(n)).ok_or(USAGE)?);
+                    let number =
+                        rate.strip_suffix("/s").unwrap_or(rate).parse().ok().filter(|n| (1..=1_000_000).contains(n));
+                    let not_a_rate = || format!("{} is not a rate from 1/s to 1000000/s, or max", quote_input(rate));
+                    plan.per_second = Some(number.ok_or_else(not_a_rate)?);
                 }
-                ["from", route] => plan.route = route.parse().map_err(|_| USAGE)?,
-                ["in", region] => plan.region = Some(region.parse().map_err(|_| USAGE)?),
-                _ => return Err(USAGE),
+                ["from", route] => plan.route = route.parse()?,
+                ["in", region] => plan.region = Some(region.parse::<RegionName>().map_err(|why| why.to_string())?),
+                [keyword @ ("at" | "from" | "in")] => return Err(format!("an argument is missing after `{keyword}`")),
+                _ => return Err(format!("expected `at`, `from` or `in`, not {}", quote_input(pair[0]))),
             }
         }
         Ok(plan)

@@ -1,9 +1,12 @@
 //! Reads and validates a `course.toml`. The format: docs/own-course.md.
 
 use std::collections::BTreeSet;
-use std::path::{Component, Path};
+use std::path::{Component, Path, PathBuf};
 
-use super::{COURSE_FILE, Course, CourseLesson, has_toml_extension, leading_number, lesson_files_in};
+use unicode_normalization::UnicodeNormalization as _;
+
+use super::{COURSE_FILE, Course, CourseLesson, file_names_in, has_toml_extension, leading_number, lesson_files_in};
+use crate::model::basics::text::toml_file_stem;
 use crate::model::commands::closest_spelling;
 use crate::scenario::table::{SpannedText, TomlTable};
 use crate::scenario::tree::FileReader;
@@ -78,7 +81,7 @@ fn read_parts(reader: &mut FileReader<'_>, file: &TomlTable<'_>, dir: Option<&Pa
                 return all;
             }
             let found = find_source(&entry, dir).and_then(|source| {
-                let name = source.rsplit('/').next().unwrap_or_default().trim_end_matches(".toml").to_owned();
+                let name = toml_file_stem(&source).to_owned();
                 check_name(&name, all.iter().map(|(lesson, _)| lesson))?;
                 let number = leading_number(&name).unwrap_or(u32::MAX);
                 Ok(CourseLesson { source, name, number, part: part.clone(), is_core: false })
@@ -122,7 +125,7 @@ fn find_source(entry: &str, dir: Option<&Path>) -> Result<String, String> {
     if relative == Path::new(COURSE_FILE) {
         return Err(format!("{COURSE_FILE} is not a lesson"));
     }
-    let path = dir.join(relative);
+    let path = join_in_any_normalization(dir, relative);
     if path.symlink_metadata().is_err() {
         let files = lesson_files_in(dir);
         let hint = match closest_spelling(entry, files.iter().map(String::as_str)) {
@@ -133,6 +136,17 @@ fn find_source(entry: &str, dir: Option<&Path>) -> Result<String, String> {
     }
     check_inside(dir, &path).map_err(|why| format!("`{entry:.80}` {why}"))?;
     path.into_os_string().into_string().map_err(|_| "the folder's path is not UTF-8: rename it".to_owned())
+}
+
+/// An accent may be one character in the course's file and two in a file's name, as macOS stores it.
+fn join_in_any_normalization(dir: &Path, relative: &Path) -> PathBuf {
+    let mut path = dir.to_owned();
+    for part in relative.iter().map(|part| part.to_string_lossy()) {
+        let is_there = path.join(&*part).symlink_metadata().is_ok();
+        let equivalent = if is_there { None } else { file_names_in(&path).find(|name| name.nfc().eq(part.nfc())) };
+        path.push(equivalent.as_deref().unwrap_or(&part));
+    }
+    path
 }
 
 /// Fails unless `path` is a regular file in `dir`, also after following symbolic links. The error continues the file's name.

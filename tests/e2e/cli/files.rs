@@ -14,7 +14,7 @@ fn invalid_file_exits_3_with_error_position() {
         ("play", format!("{head}[[step]]\ndo = \"frezze s1\"\n"), ":4:7:", "did you mean `freeze`"),
         ("play", "title = \"T\n".to_owned(), ":1:11:", "invalid basic string"),
         ("play", format!("{head}[writer]\nclients = 99\n"), ":4:11:", "from 0 to 64"),
-        ("up --topology", "[[node]]\nname = \"P\"\n".to_owned(), ":2:9:", "can't be a node's name"),
+        ("up --topology", "[[node]]\nname = \"P\"\n".to_owned(), ":2:9:", "can't be a name"),
     ] {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("bad.toml");

@@ -2,6 +2,7 @@
 
 use replab::model::commands::Command;
 use replab::model::commands::action::Action;
+use replab::model::commands::action::SqlRights;
 use replab::model::failover::handover::Timeline;
 use replab::model::lab::messages::{Msg, OpOutput, Playback};
 use replab::model::nodes::sample::NodeState;
@@ -268,7 +269,7 @@ fn learners_sql_has_no_more_rights_than_an_untrusted_lesson_with_sql() {
         let loaded = scenario::load_with(file.path().to_str().unwrap(), Edition::default(), consent).unwrap();
         lab.model.shared.script.as_mut().unwrap().limits_learner_sql = loaded.script.limits_learner_sql;
         lab.asked("sql p SELECT 1");
-        matches!(lab.answer(SqlResult::default()), Action::Sql { lesson: false, .. })
+        matches!(lab.answer(SqlResult::default()), Action::Sql { rights: SqlRights::Superuser, .. })
     };
     let with_sql = turn("do = \"sql p SELECT 1\"");
     assert!(!is_superuser(&with_sql, Consent::Withheld));

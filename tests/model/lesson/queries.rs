@@ -1,6 +1,7 @@
 //! Steps with SQL, sessions, and commands that hang.
 
 use super::{Lab, name, rows};
+use replab::model::commands::action::SqlRights;
 
 use replab::model::basics::ids::OpId;
 use replab::model::commands::action::Action;
@@ -61,7 +62,7 @@ fn sql_is_polled_until_it_matches() {
     let mut lab = Lab::live("[[step]]\nsql = \"SELECT 1\"\non = \"s1\"\nvalue = 7\nwithin = \"2s\"\n", false);
     let action = lab.answer(rows(&["6"]));
     assert!(
-        matches!(action, Action::Sql { lesson: true, sql: Sql { session: None, .. }, .. }),
+        matches!(action, Action::Sql { rights: SqlRights::Lesson, sql: Sql { session: None, .. }, .. }),
         "with a lesson's rights: {action:?}"
     );
     lab.wait_ms(100);
@@ -255,4 +256,12 @@ fn commands_can_start_together() {
     assert_eq!(lab.script().at, 0);
     lab.done(OpId(1), Ok(OpOutput::Plain));
     assert_eq!(lab.script().at, 1);
+}
+
+#[test]
+fn sql_that_may_fail_does_not_end_the_lesson() {
+    let mut lab = Lab::live("[[step]]\nsql = 'SELECT 1/0'\non = 'p'\nmay_fail = true\n[[step]]\nsay = 'Next'", false);
+    lab.answer(SqlResult { error: Some(("22012".to_owned(), "division by zero".to_owned())), ..SqlResult::default() });
+    assert!(lab.script().is_over() && lab.script().results.iter().all(|result| result.ok), "{:?}", lab.details());
+    assert_eq!(lab.script().results.len(), 2);
 }

@@ -99,7 +99,7 @@ impl LessonRunner<'_> {
     }
 
     /// This is no alarm: a real failure has its own journal entry.
-    fn log_skipped_command(&mut self, command: &str, why: &str) {
+    pub(super) fn log_skipped_command(&mut self, command: &str, why: &str) {
         self.log_to_journal(Tone::Plain, format!("the lesson continues without `{command}`: {why}"));
     }
 

@@ -27,7 +27,7 @@ impl LessonRunner<'_> {
             };
         }
         if let Some(why) = self.first_error(ops) {
-            return self.on_action_failed(format!("{sql}: {why}"));
+            return self.on_query_failed(query, &why);
         }
         let Some(got) = ops.iter().find_map(|id| self.lab.shared.sql_results.get(id)) else {
             return self.finish_step(false, format!("{sql}: no answer"));
@@ -40,6 +40,9 @@ impl LessonRunner<'_> {
         if query.within_ms.is_some() && !is_overdue {
             self.script_mut().last_mismatch = is_only_wrong.then_some(why);
             return self.move_to_command_index(tries + 1, None);
+        }
+        if !is_only_wrong && self.current_step().may_fail {
+            return self.on_query_failed(query, &why);
         }
         if self.rebuild_if_learner_acted(&why) {
             return false;
@@ -56,7 +59,17 @@ impl LessonRunner<'_> {
         match self.submit_command(&query.sql.clone().into()) {
             Ok(_) if query.background => self.on_action_succeeded(String::new()),
             Ok(ops) => self.move_to_command_index(previous_attempts, Some(ops)),
-            Err(why) => self.on_action_failed(format!("{}: {why}", query.sql)),
+            Err(why) => self.on_query_failed(query, &why),
         }
+    }
+
+    /// The statement was refused, or has ended in an error.
+    fn on_query_failed(&mut self, query: &LessonQuery, why: &str) -> bool {
+        let sql = query.sql.to_string();
+        if !self.current_step().may_fail {
+            return self.on_action_failed(format!("{sql}: {why}"));
+        }
+        self.log_skipped_command(&sql, why);
+        self.finish_step(true, why.to_owned())
     }
 }

@@ -74,7 +74,7 @@ pub struct Step {
     pub kind: StepKind,
     /// For a `do` that must fail or be refused: a part of the expected message.
     pub refused: Option<String>,
-    /// For a `do`: whether the lesson continues if a command fails or is refused.
+    /// For a `do` or `sql`: whether the lesson continues if a command fails or is refused.
     #[serde(default)]
     pub may_fail: bool,
     /// For a `do`: the time limit of each command, if the file sets one.
@@ -187,6 +187,24 @@ impl Step {
     /// The SQL of an `sql` step.
     pub fn query(&self) -> Option<&LessonQuery> {
         if let StepKind::Sql(query) = &self.kind { Some(query) } else { None }
+    }
+
+    /// Whether it sends SQL of its own.
+    pub fn has_own_sql(&self) -> bool {
+        self.query().is_some()
+            || self.polled_queries().next().is_some()
+            || self.commands().iter().any(Command::carries_sql)
+    }
+
+    /// Whether it runs a line of `sh`.
+    pub fn runs_shell(&self) -> bool {
+        let has_command = self.commands().iter().any(|command| command.shell_script().is_some());
+        has_command || self.polled_queries().any(|query| query.in_shell)
+    }
+
+    /// The queries of its goal and of its feedback.
+    fn polled_queries(&self) -> impl Iterator<Item = &GoalQuery> {
+        self.queries.iter().chain(self.feedback.iter().filter_map(Feedback::query))
     }
 
     /// The step of the question that it answers.

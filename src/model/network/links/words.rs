@@ -5,14 +5,22 @@ use std::str::FromStr;
 
 use crate::model::NodeName;
 use crate::model::basics::ids::BadNodeName;
-use crate::model::basics::text::joined;
+use crate::model::basics::text::{joined, quote_input};
 use crate::model::basics::units::{self, SIZES, TIMES};
 use crate::model::network::links::{LinkDelay, LinkEnd, LinkFault, LinkFaultKind, LinkSelector};
 
-/// The text names no links.
+/// Why a text is no link, or no delay.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("links are named `p s1`, `p -> s1` or `p | s1 s2`")]
-pub struct LinkSyntaxError;
+pub enum LinkSyntaxError {
+    #[error("links are named `p s1`, `p -> s1` or `p | s1 s2`")]
+    Form,
+    #[error(transparent)]
+    End(#[from] BadNodeName),
+    #[error("{} is not a time with its unit, such as 80ms", quote_input(.0))]
+    Time(String),
+    #[error("a delay is from 1us to 1min, and may be followed by one jitter that is no longer than itself")]
+    Delay,
+}
 
 impl FromStr for LinkEnd {
     type Err = BadNodeName;
@@ -54,12 +62,12 @@ impl FromStr for LinkSelector {
     fn from_str(text: &str) -> Result<Self, LinkSyntaxError> {
         let text = text.replace("->", " -> ").replace('→', " -> ").replace('|', " | ");
         let words: Vec<&str> = text.split_whitespace().collect();
-        let end = |word: &&str| word.parse::<LinkEnd>().map_err(|_| LinkSyntaxError);
+        let end = |word: &&str| word.parse::<LinkEnd>();
         let ends = |words: &[&str]| words.iter().map(end).collect::<Result<Vec<LinkEnd>, _>>();
         if let Some(bar) = words.iter().position(|w| *w == "|") {
             let (left, right) = (ends(&words[..bar])?, ends(&words[bar + 1..])?);
             return if left.is_empty() || right.is_empty() {
-                Err(LinkSyntaxError)
+                Err(LinkSyntaxError::Form)
             } else {
                 Ok(Self::Across(left, right))
             };
@@ -68,7 +76,7 @@ impl FromStr for LinkSelector {
             [a, "->", b] => Ok(Self::Toward(end(a)?, end(b)?)),
             [a, b] => Ok(Self::Between(end(a)?, end(b)?)),
             [a] => Ok(Self::Of(end(a)?)),
-            _ => Err(LinkSyntaxError),
+            _ => Err(LinkSyntaxError::Form),
         }
     }
 }
@@ -104,10 +112,14 @@ impl FromStr for LinkDelay {
     /// Accepts `80ms`, `80ms ±10ms` and `80ms 10ms`.
     fn from_str(text: &str) -> Result<Self, LinkSyntaxError> {
         let text = text.replace("+-", " ").replace('±', " ");
-        let mut times = text.split_whitespace().map(|time| units::parse_quantity(time, TIMES));
-        let delay = times.next().flatten().ok_or(LinkSyntaxError)?;
-        let jitter = times.next().unwrap_or(Some(0)).ok_or(LinkSyntaxError)?;
-        Self::new(delay, jitter).filter(|_| times.next().is_none()).ok_or(LinkSyntaxError)
+        let parse =
+            |time: &str| units::parse_quantity(time, TIMES).ok_or_else(|| LinkSyntaxError::Time(time.to_owned()));
+        let delay = match text.split_whitespace().map(parse).collect::<Result<Vec<u64>, _>>()?[..] {
+            [delay] => Self::new(delay, 0),
+            [delay, jitter] => Self::new(delay, jitter),
+            _ => None,
+        };
+        delay.ok_or(LinkSyntaxError::Delay)
     }
 }
 
@@ -190,7 +202,7 @@ mod tests {
             assert_eq!(text.parse::<LinkSelector>().unwrap().to_string(), same);
         }
         for text in ["", "p s1 s2", "p |", "| p", "p -> ", "p -> s1 s2", "P s1", "p | s1 | s2"] {
-            assert_eq!(text.parse::<LinkSelector>(), Err(LinkSyntaxError), "{text}");
+            assert_eq!(text.parse::<LinkSelector>(), Err(LinkSyntaxError::Form), "{text}");
         }
     }
 
@@ -207,7 +219,7 @@ mod tests {
             assert_eq!(text.parse::<LinkDelay>().unwrap().to_string(), same);
         }
         for text in ["80", "80ms ±90ms", "0ms", "2min", "80ms 1ms 1ms", "ms", "61s", "-1ms", "1e3ms"] {
-            assert_eq!(text.parse::<LinkDelay>(), Err(LinkSyntaxError), "{text}");
+            assert_eq!(text.parse::<LinkDelay>(), Err(LinkSyntaxError::Form), "{text}");
         }
         for (text, same) in [("1MB/s", "1MB/s"), ("1.5MB/s", "1536kB/s"), ("500B/s", "500B/s"), ("1024kB/s", "1MB/s")] {
             assert_eq!(LinkFaultKind::Throttle(rate(text).unwrap()).format_amount(), same);
