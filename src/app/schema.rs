@@ -1,8 +1,12 @@
 //! `--schema` of `replab testdb` and `replab exam`. The psql of a node loads the file, so this machine needs none, and it has the server's version.
 
+mod input;
 mod source;
 
+use std::io::BufRead as _;
 use std::path::{Path, PathBuf};
+
+use tokio::sync::mpsc;
 
 use crate::app::socket::ShellRequest;
 use crate::app::socket_client::open_shell;
@@ -11,13 +15,21 @@ use crate::model::NodeName;
 use crate::pg::sql::DATABASE;
 use crate::pg::sql::application::{self, LOAD_OPTIONS, REQUIRE_NO_TRANSACTION};
 use crate::runtime::{ShellInput, ShellOutput};
-use source::{Content, Script};
+use input::Content;
+use source::Script;
 
 /// How psql begins a message about a line of its standard input.
 const LINE_PREFIX: &str = "psql:<stdin>:";
 const CHUNK_BYTES: usize = 64 << 10;
+/// For `sh`: pipes the archive on standard input, of the format `$0`, into the command `$@`. A pipeline has only the exit code of its last command.
+const RESTORE_INTO: &str =
+    r#"{ pg_restore --format "$0" --file - || echo "pg_restore: error: exit code $?" >&2; } | "$@""#;
+const RESTORE_ERROR: &str = "pg_restore: error: ";
+/// What pg_restore says about a truncated archive.
+const ENDS_EARLY: [&str; 4] =
+    ["end of file", "incomplete tar header", "could not find header", "input file is too short"];
 
-/// A file that has been read, and can be loaded into a running lab.
+/// A file that has been validated, and can be loaded into a running lab. It is read again for that, and never held in memory.
 #[derive(Debug)]
 pub struct Schema {
     path: PathBuf,
@@ -27,8 +39,8 @@ pub struct Schema {
 #[derive(Debug)]
 enum Form {
     Script(Script),
-    /// The bytes, and the value of pg_restore's `--format`.
-    Archive(Vec<u8>, &'static str),
+    /// With the value of pg_restore's `--format`.
+    Archive(&'static str),
 }
 
 /// Why a schema isn't loaded.
@@ -50,6 +62,13 @@ pub struct Target<'a> {
     pub database: &'a str,
 }
 
+/// The standard input of a program on a node.
+enum Stdin {
+    Sql(String),
+    /// A script as psql needs it, or an archive as it is.
+    File(PathBuf),
+}
+
 struct ProgramOutput {
     succeeded: bool,
     stdout: Vec<u8>,
@@ -59,26 +78,40 @@ struct ProgramOutput {
 impl Schema {
     /// Reads the file and those that it includes, so that a mistake is reported before any server starts.
     pub fn read(path: &Path) -> Result<Self, UsageError> {
-        let form = match source::read_content(path).map_err(UsageError)? {
-            Content::Sql(sql) => Form::Script(Script::from_sql(path, &sql).map_err(UsageError)?),
-            Content::Archive(bytes, format) => Form::Archive(bytes, format),
+        let unreadable = |error| UsageError(input::describe_read_error(path, &error));
+        let form = match input::open(path).map_err(unreadable)? {
+            Content::Sql(lines) => Form::Script(Script::scan(path, lines).map_err(UsageError)?),
+            Content::Archive(stream, format) => {
+                if format == "tar" {
+                    input::validate_tar(stream).map_err(unreadable)?;
+                }
+                Form::Archive(format)
+            }
         };
         Ok(Self { path: path.to_owned(), form })
     }
 
     /// Loads it as the superuser `postgres`, up to its first error. Roles that it names but doesn't create are created first.
     pub async fn load(&self, target: Target<'_>) -> Result<(), SchemaError> {
-        let (file, restored) = (self.path.display(), &mut None);
-        let script = match &self.form {
-            Form::Script(script) => script,
-            Form::Archive(bytes, format) => restored.insert(self.convert_archive(target, bytes, format).await?),
+        let file = self.path.display();
+        let (script, mut argv) = match &self.form {
+            Form::Script(script) => (script.clone(), Vec::new()),
+            Form::Archive(format) => (self.scan_archive(target, format).await?, vec!["sh", "-c", RESTORE_INTO, format]),
         };
         let roles: String = script.roles.missing().map(|name| application::ensure_role(name)).collect();
         if !roles.is_empty() {
             self.run_own_sql(target, &roles).await?;
         }
-        let checks = ["-c", REQUIRE_NO_TRANSACTION, "-c", "\\echo :DBNAME"];
-        let output = target.psql(&script.text_for(target.version), &checks).await?;
+
+        argv.extend(target.psql_argv());
+        argv.extend(["-c", REQUIRE_NO_TRANSACTION, "-c", "\\echo :DBNAME"]);
+        let output = target.run(&argv, Stdin::File(self.path.clone())).await?;
+        // pg_restore also fails when psql has stopped, and no longer reads from it.
+        let ends_early = ENDS_EARLY.iter().any(|words| output.stderr.contains(words));
+        if output.stderr.contains(RESTORE_ERROR) && (output.succeeded || ends_early) {
+            return Err(self.explain_restore_error(target, &output.stderr));
+        }
+
         let stdout = String::from_utf8_lossy(&output.stdout);
         let message = match last_error(&output.stderr) {
             _ if output.succeeded && stdout.lines().last() == Some(target.database) => return Ok(()),
@@ -120,22 +153,33 @@ impl Schema {
         Ok(())
     }
 
-    async fn convert_archive(&self, target: Target<'_>, bytes: &[u8], format: &str) -> Result<Script, SchemaError> {
-        let output = target.run(&["pg_restore", "--format", format, "--file", "-"], bytes).await?;
+    /// Finds the roles of an archive. Its definitions are enough for that.
+    async fn scan_archive(&self, target: Target<'_>, format: &str) -> Result<Script, SchemaError> {
+        let argv = ["pg_restore", "--format", format, "--schema-only", "--file", "-"];
+        let output = target.run(&argv, Stdin::File(self.path.clone())).await?;
         if !output.succeeded {
-            let (file, why, version) = (self.path.display(), output.stderr.trim(), target.version);
-            let hint = format!("\nThe server has PostgreSQL {version}: choose a newer one with --postgres");
-            let hint = if why.contains("unsupported version") { hint.as_str() } else { "" };
-            return Err(invalid(format!("{file}: {why}{hint}")));
+            return Err(self.explain_restore_error(target, &output.stderr));
         }
         // Lines count in the output of this command.
-        let name = format!("`pg_restore --file - {}`", self.path.display());
-        Script::from_sql(Path::new(&name), &output.stdout).map_err(invalid)
+        Ok(Script::of_archive(format!("`pg_restore --file - {}`", self.path.display()), &output.stdout))
+    }
+
+    fn explain_restore_error(&self, target: Target<'_>, stderr: &str) -> SchemaError {
+        let why = stderr.lines().find(|line| line.starts_with(RESTORE_ERROR)).unwrap_or(stderr.trim());
+        let hint = if why.contains("unsupported version") {
+            format!("\nThe server has PostgreSQL {}: choose a newer one with --postgres", target.version)
+        } else if ENDS_EARLY.iter().any(|words| why.contains(words)) {
+            "\nThe file ends early. Copy it again".to_owned()
+        } else {
+            String::new()
+        };
+        invalid(format!("{}: {why}{hint}", self.path.display()))
     }
 
     /// Runs replab's own SQL for this schema. Its line numbers would mean nothing to the user.
     async fn run_own_sql(&self, target: Target<'_>, sql: &str) -> Result<(), SchemaError> {
-        let ProgramOutput { succeeded, stderr, .. } = target.psql(sql.as_bytes(), &[]).await?;
+        let ProgramOutput { succeeded, stderr, .. } =
+            target.run(&target.psql_argv(), Stdin::Sql(sql.to_owned())).await?;
         let why = last_error(&stderr).map_or(stderr.trim(), |(_, message)| message.lines().next().unwrap_or_default());
         if succeeded { Ok(()) } else { Err(invalid(format!("{}: {why}", self.path.display()))) }
     }
@@ -151,14 +195,52 @@ fn last_error(stderr: &str) -> Option<(usize, &str)> {
     Some((line.parse().ok()?, message.trim()))
 }
 
-impl Target<'_> {
-    async fn psql(self, script: &[u8], more_arguments: &[&str]) -> Result<ProgramOutput, SchemaError> {
-        let psql = ["psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-o", "/dev/null", "-d", self.database, "-f", "-"];
-        self.run(&[&psql, more_arguments].concat(), script).await
+impl Stdin {
+    /// Sends itself, for a server of this version, until the program stops reading. It blocks. The error says why the file can't be read.
+    fn send(self, version: &str, to_program: &mpsc::Sender<ShellInput>) -> Result<(), String> {
+        let mut send_bytes = |bytes: &[u8]| {
+            let sent = bytes
+                .chunks(CHUNK_BYTES)
+                .try_for_each(|chunk| to_program.blocking_send(ShellInput::Stdin(chunk.to_vec())));
+            sent.map_err(|_| "the program has ended".to_owned())
+        };
+        let sent = match self {
+            Self::Sql(sql) => send_bytes(sql.as_bytes()),
+            Self::File(path) => send_file(&path, version, &mut send_bytes),
+        };
+
+        // The program may end before its input does. Its own output then says why.
+        if to_program.is_closed() {
+            return Ok(());
+        }
+        sent.map(|()| drop(to_program.blocking_send(ShellInput::End)))
+    }
+}
+
+fn send_file(path: &Path, version: &str, output: source::Output<'_>) -> Result<(), String> {
+    let failed = |error: std::io::Error| input::describe_read_error(path, &error);
+    match input::open(path).map_err(failed)? {
+        Content::Sql(lines) => Script::write(path, lines, version, output).map(drop),
+        Content::Archive(mut stream, _) => loop {
+            let bytes = stream.fill_buf().map_err(failed)?;
+            if bytes.is_empty() {
+                return Ok(());
+            }
+            output(bytes)?;
+            let length = bytes.len();
+            stream.consume(length);
+        },
+    }
+}
+
+impl<'a> Target<'a> {
+    /// A psql that runs its standard input.
+    fn psql_argv(self) -> [&'a str; 10] {
+        ["psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-o", "/dev/null", "-d", self.database, "-f", "-"]
     }
 
     /// Runs a program on the node, with this standard input.
-    async fn run(self, argv: &[&str], stdin: &[u8]) -> Result<ProgramOutput, SchemaError> {
+    async fn run(self, argv: &[&str], stdin: Stdin) -> Result<ProgramOutput, SchemaError> {
         let failed = |why: String| SchemaError {
             exit_code: exit::ENGINE,
             message: format!("can't run {} on {} to load the schema: {why}", argv[0], self.node),
@@ -170,14 +252,14 @@ impl Target<'_> {
             terminal: None,
         };
         let mut shell = open_shell(Some(self.lab), request).await.map_err(|why| failed(why.to_string()))?;
-        let input = shell.input.clone();
+        let to_program = shell.input.clone();
+        let version = self.version.to_owned();
         let feed = async {
-            let chunks = stdin.chunks(CHUNK_BYTES).map(|chunk| ShellInput::Stdin(chunk.to_vec()));
-            for next in chunks.chain([ShellInput::End]) {
-                // The program may end before its input does.
-                drop(input.send(next).await);
+            match tokio::task::spawn_blocking(move || stdin.send(&version, &to_program)).await {
+                Ok(Ok(())) => std::future::pending().await,
+                Ok(Err(why)) => invalid(why),
+                Err(why) => failed(why.to_string()),
             }
-            std::future::pending().await
         };
         let collect = async {
             let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
@@ -194,7 +276,7 @@ impl Target<'_> {
             }
         };
         tokio::select! {
-            never = feed => never,
+            error = feed => Err(error),
             output = collect => output,
         }
     }

@@ -2,6 +2,7 @@
 //! versions know. It works on bytes, because a dump may have any client encoding. psql remains the parser: a miss here ends in its error.
 
 use std::collections::BTreeSet;
+use std::io::BufRead as _;
 use std::ops::Range;
 
 /// Words in the position of a role that name none.
@@ -61,58 +62,160 @@ impl Roles {
     }
 }
 
-/// The directives of a script with their byte ranges, in order. Its roles are added to `roles`.
-pub fn scan(text: &[u8], roles: &mut Roles) -> Vec<(Range<usize>, Directive)> {
-    let (mut directives, mut tokens) = (Vec::new(), Vec::<&[u8]>::new());
-    let (mut at, mut statement_start, mut is_restricted) = (0, 0, false);
-    while at < text.len() {
-        let (start, rest) = (at, &text[at..]);
-        at += token_length(rest, tokens.last().is_some_and(|last| last.eq_ignore_ascii_case(b"e")));
-        let token = &text[start..at];
-        match token {
-            [b'\\', command @ ..] => {
-                let command = String::from_utf8_lossy(command);
-                let (name, argument) = command.trim().split_once([' ', '\t']).unwrap_or((command.trim(), ""));
-                match name {
-                    "restrict" | "unrestrict" => {
-                        is_restricted = name == "restrict";
-                        directives.push((start..at, Directive::Restrict));
-                    }
-                    "i" | "include" | "ir" | "include_relative" if !is_restricted => {
-                        let path = argument.trim().trim_end_matches(';').trim_matches('\'').to_owned();
-                        directives.push((start..at, Directive::Include { path, is_relative: name.contains('r') }));
-                    }
-                    "copy" if argument.to_ascii_lowercase().contains("from stdin") => at = end_of_copy_data(text, at),
+/// Scans a script in parts, so that it need not fit into memory.
+#[derive(Clone, Debug, Default)]
+pub struct Scanner {
+    state: State,
+}
+
+/// What is open at a position between two statements.
+#[derive(Clone, Copy, Debug, Default)]
+struct State {
+    is_restricted: bool,
+    is_in_copy_data: bool,
+    /// The dumps whose first comment was seen, and whose last one wasn't.
+    open_dumps: u32,
+}
+
+/// What [`Scanner::scan`] has found.
+#[derive(Debug)]
+pub struct Scanned {
+    /// How many bytes were scanned.
+    pub length: usize,
+    /// The directives among them with their byte ranges, in order.
+    pub directives: Vec<(Range<usize>, Directive)>,
+}
+
+/// Why a script that has been scanned to its end is not complete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EarlyEnd {
+    /// The rows of a `COPY` have no `\.` after them.
+    InCopyData,
+    /// A dump lacks pg_dump's last lines.
+    InDump,
+}
+
+impl Scanner {
+    /// Scans the next lines of a script, and adds their roles to `roles`.
+    ///
+    /// Unless `is_last`, it stops before a statement that doesn't end in `text`. The next call must begin with that statement.
+    pub fn scan(&mut self, text: &[u8], is_last: bool, roles: &mut Roles) -> Scanned {
+        let mut state = self.state;
+        let mut directives = Vec::new();
+        let mut tokens: Vec<&[u8]> = Vec::new();
+        let mut statement_start = 0;
+        let mut complete_length = 0;
+        let mut at = 0;
+        while at < text.len() {
+            let start = at;
+            let was_in_copy_data = state.is_in_copy_data;
+            let has_backslash_escapes = tokens.last().is_some_and(|last| last.eq_ignore_ascii_case(b"e"));
+            at += if was_in_copy_data {
+                line_length(&text[at..])
+            } else {
+                token_length(&text[at..], has_backslash_escapes)
+            };
+            let token = &text[start..at];
+            match token {
+                _ if was_in_copy_data => state.is_in_copy_data = token != b"\\.\n",
+                [b'\\', command @ ..] => {
+                    directives.extend(state.note_meta_command(command).map(|directive| (start..at, directive)));
                     // `\g`, `\gset` and `\gexec` end a statement.
-                    _ if name.starts_with('g') => tokens.clear(),
-                    _ => {}
+                    if command.starts_with(b"g") {
+                        tokens.clear();
+                    }
+                }
+                b";" => {
+                    roles.note_statement(&tokens);
+                    if has_words_at(&tokens, 0, &["do"]) {
+                        roles.note_do_block(&text[statement_start..at]);
+                    } else if tokens.len() == 4 && has_words_at(&tokens, 0, &["set", "transaction_timeout", "=", "0"]) {
+                        directives.push((statement_start..at, Directive::NoTransactionTimeout));
+                    }
+                    state.is_in_copy_data = is_copy_from_stdin(&tokens);
+                    tokens.clear();
+                }
+                [b'-', b'-', comment @ ..] => state.note_comment(comment),
+                [b'/', b'*', ..] => {}
+                [byte] if byte.is_ascii_whitespace() => {}
+                _ => {
+                    if tokens.is_empty() {
+                        statement_start = start;
+                    }
+                    // An INSERT may be very long, and only its first word and the current token matter.
+                    if has_words_at(&tokens, 0, &["insert"]) {
+                        tokens.truncate(1);
+                    }
+                    tokens.push(token);
                 }
             }
-            b";" => {
-                roles.note_statement(&tokens);
-                if has_words_at(&tokens, 0, &["do"]) {
-                    roles.note_do_block(&text[statement_start..at]);
-                } else if tokens.len() == 4 && has_words_at(&tokens, 0, &["set", "transaction_timeout", "=", "0"]) {
-                    directives.push((statement_start..at, Directive::NoTransactionTimeout));
-                } else if has_words_at(&tokens, 0, &["copy"])
-                    && (0..tokens.len()).any(|index| has_words_at(&tokens, index, &["from", "stdin"]))
-                {
-                    at = end_of_copy_data(text, at);
-                }
-                tokens.clear();
+            if tokens.is_empty() && (was_in_copy_data || token == b"\n") {
+                complete_length = at;
+                self.state = state;
             }
-            [b'-', b'-', ..] | [b'/', b'*', ..] => {}
-            [byte] if byte.is_ascii_whitespace() => {}
+        }
+
+        if is_last {
+            roles.note_statement(&tokens);
+            complete_length = text.len();
+            self.state = state;
+        }
+        directives.retain(|(range, _)| range.end <= complete_length);
+        Scanned { length: complete_length, directives }
+    }
+
+    /// After the last part: why the script is not complete, if that can be seen.
+    pub fn early_end(&self) -> Option<EarlyEnd> {
+        if self.state.is_restricted || self.state.open_dumps > 0 {
+            Some(EarlyEnd::InDump)
+        } else if self.state.is_in_copy_data {
+            Some(EarlyEnd::InCopyData)
+        } else {
+            None
+        }
+    }
+}
+
+impl State {
+    /// `command` is the line after its backslash.
+    fn note_meta_command(&mut self, command: &[u8]) -> Option<Directive> {
+        let command = String::from_utf8_lossy(command);
+        let (name, argument) = command.trim().split_once([' ', '\t']).unwrap_or((command.trim(), ""));
+        match name {
+            "restrict" | "unrestrict" => {
+                self.is_restricted = name == "restrict";
+                Some(Directive::Restrict)
+            }
+            "i" | "include" | "ir" | "include_relative" if !self.is_restricted => {
+                let path = argument.trim().trim_end_matches(';').trim_matches('\'').to_owned();
+                Some(Directive::Include { path, is_relative: name.contains('r') })
+            }
             _ => {
-                if tokens.is_empty() {
-                    statement_start = start;
-                }
-                tokens.push(token);
+                self.is_in_copy_data = name == "copy" && argument.to_ascii_lowercase().contains("from stdin");
+                None
             }
         }
     }
-    roles.note_statement(&tokens);
-    directives
+
+    fn note_comment(&mut self, comment: &[u8]) {
+        match comment.trim_ascii() {
+            b"PostgreSQL database dump" | b"PostgreSQL database cluster dump" => self.open_dumps += 1,
+            b"PostgreSQL database dump complete" | b"PostgreSQL database cluster dump complete" => {
+                self.open_dumps = self.open_dumps.saturating_sub(1);
+            }
+            _ => {}
+        }
+    }
+}
+
+fn is_copy_from_stdin(tokens: &[&[u8]]) -> bool {
+    has_words_at(tokens, 0, &["copy"]) && (0..tokens.len()).any(|at| has_words_at(tokens, at, &["from", "stdin"]))
+}
+
+/// The length of the first line, with its line break.
+fn line_length(mut text: &[u8]) -> usize {
+    let whole = text.len();
+    text.skip_until(b'\n').unwrap_or(whole)
 }
 
 /// The length of the token at the start of a non-empty text (manual, "Lexical Structure"). One that isn't closed takes the rest.
@@ -160,11 +263,6 @@ fn is_word_byte(byte: u8) -> bool {
 
 fn find(text: &[u8], part: &[u8]) -> Option<usize> {
     text.windows(part.len()).position(|window| window == part)
-}
-
-/// The position after the line `\.` that ends the data of a `COPY`.
-fn end_of_copy_data(text: &[u8], from: usize) -> usize {
-    find(&text[from..], b"\n\\.\n").map_or(text.len(), |length| from + length + 4)
 }
 
 fn has_words_at(tokens: &[&[u8]], at: usize, words: &[&str]) -> bool {

@@ -1,6 +1,28 @@
 //! What replab finds in a psql script before psql runs it.
 
-use replab::pg::script::{Directive, Roles, scan};
+use std::ops::Range;
+
+use replab::pg::script::{Directive, EarlyEnd, Roles, Scanner};
+
+fn scan(script: &[u8], roles: &mut Roles) -> Vec<(Range<usize>, Directive)> {
+    Scanner::default().scan(script, true, roles).directives
+}
+
+/// The same, with one more line for each call.
+fn scan_by_lines(script: &[u8], roles: &mut Roles) -> (Vec<(Range<usize>, Directive)>, Option<EarlyEnd>) {
+    let mut scanner = Scanner::default();
+    let mut directives = Vec::new();
+    let mut start = 0;
+    let line_ends = (1..script.len()).filter(|end| script[end - 1] == b'\n');
+    for end in line_ends.chain([script.len()]) {
+        let scanned = scanner.scan(&script[start..end], end == script.len(), roles);
+        directives.extend(
+            scanned.directives.into_iter().map(|(range, found)| (start + range.start..start + range.end, found)),
+        );
+        start += scanned.length;
+    }
+    (directives, scanner.early_end())
+}
 
 #[test]
 fn roles_that_a_script_names_but_does_not_create_are_found() {
@@ -49,13 +71,34 @@ fn directives_are_found_only_outside_of_text_and_data() {
 }
 
 #[test]
-fn any_sequence_of_tokens_is_scanned_to_its_end() {
+fn any_sequence_of_tokens_is_scanned_the_same_in_parts() {
     let parts =
         "\\ \\i \\. \n \n ; ; ' \" $ $$ /* */ -- E , grant to owner do copy from stdin create role é".split(' ');
     let (parts, mut rng): (Vec<_>, _) = (parts.chain([" "; 8]).collect(), fastrand::Rng::with_seed(1));
     for _ in 0..5_000 {
-        let script: String = (0..rng.usize(..14)).map(|_| parts[rng.usize(..parts.len())]).collect();
-        let found = scan(script.as_bytes(), &mut Roles::default());
+        let script: String = (0..rng.usize(..30)).map(|_| parts[rng.usize(..parts.len())]).collect();
+        let [mut roles, mut roles_by_lines] = [Roles::default(), Roles::default()];
+        let found = scan(script.as_bytes(), &mut roles);
         assert!(found.iter().all(|(range, _)| range.end <= script.len()), "{script:?}");
+        assert_eq!(scan_by_lines(script.as_bytes(), &mut roles_by_lines).0, found, "{script:?}");
+        assert!(roles.missing().eq(roles_by_lines.missing()), "{script:?}");
     }
+}
+
+#[test]
+fn a_dump_that_is_cut_after_any_line_ends_early() {
+    let dump = "-- PostgreSQL database dump\nCREATE TABLE t (\n a text\n);\nCOPY t FROM stdin;\n\
+                -- PostgreSQL database dump complete\n\\.\n\n-- PostgreSQL database dump complete\n";
+    let early_end = |text: &str| scan_by_lines(text.as_bytes(), &mut Roles::default()).1;
+    for (at, _) in dump.trim_end().match_indices('\n') {
+        assert_eq!(early_end(&dump[..=at]), Some(EarlyEnd::InDump), "{}", &dump[..=at]);
+    }
+    assert_eq!(early_end(dump), None);
+    assert_eq!(early_end("COPY t FROM stdin;\n1\n"), Some(EarlyEnd::InCopyData));
+}
+
+#[test]
+fn rows_of_a_copy_are_not_kept_until_their_end() {
+    let rows = "COPY t FROM stdin;\n1\n2\n";
+    assert_eq!(Scanner::default().scan(rows.as_bytes(), false, &mut Roles::default()).length, rows.len());
 }

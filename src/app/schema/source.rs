@@ -1,76 +1,26 @@
-//! Turns a `--schema` file into one script for psql, whose lines can be traced back to their files.
+//! Turns a `--schema` file into one script for psql, whose lines can be traced back to their files. Only a part of it is in memory at a time.
 
-use std::io::Read as _;
-use std::ops::Range;
 use std::path::Path;
 
-use flate2::read::MultiGzDecoder;
-
-use crate::app::files::read_regular_file;
-use crate::pg::script::{self, Directive, Roles};
+use super::input::{self, Content, Lines};
+use crate::pg::script::{Directive, EarlyEnd, Roles, Scanned, Scanner};
 
 /// Deeper includes are taken for a cycle.
 const MAX_INCLUDE_DEPTH: usize = 16;
+/// So many bytes of a file are scanned at once, unless a statement is longer.
+const PART_BYTES: usize = 256 << 10;
 /// The first minor version of each major version whose psql knows `\restrict`.
 const RESTRICT_SINCE: [(&str, u32); 3] = [("15", 14), ("16", 10), ("17", 6)];
 
-/// What a file holds.
-#[derive(Debug)]
-pub(super) enum Content {
-    Sql(Vec<u8>),
-    /// An archive of pg_dump, with the value of pg_restore's `--format`.
-    Archive(Vec<u8>, &'static str),
-}
-
-/// Reads a file, which may be compressed by gzip. Text gets Unix line ends, and is converted to UTF-8 if it is UTF-16.
-pub(super) fn read_content(path: &Path) -> Result<Content, String> {
-    let failed = |why: &dyn std::fmt::Display| format!("can't read {}: {why}", path.display());
-    if path.join("toc.dat").is_file() {
-        return Err(failed(&"it is a dump in directory format. Convert it: pg_restore --file schema.sql DIRECTORY"));
-    }
-    let mut bytes = read_regular_file(path).map_err(|why| failed(&why))?;
-    if bytes.starts_with(b"\x1f\x8b") {
-        let compressed = std::mem::take(&mut bytes);
-        MultiGzDecoder::new(&compressed[..]).read_to_end(&mut bytes).map_err(|why| failed(&why))?;
-    }
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks();
-        let text = String::from_utf16(&pairs.iter().copied().map(unit).collect::<Vec<_>>()).ok();
-        text.filter(|_| rest.is_empty()).map(String::into_bytes).ok_or_else(|| failed(&"it is not valid UTF-16"))
-    };
-    let text = match &bytes[..] {
-        [b'P', b'G', b'D', b'M', b'P', ..] => return Ok(Content::Archive(bytes, "custom")),
-        tar if tar.starts_with(b"toc.dat\0") => return Ok(Content::Archive(bytes, "tar")),
-        [0xff, 0xfe, ..] | [1..0x80, 0, ..] => utf16(&bytes, u16::from_le_bytes)?,
-        [0xfe, 0xff, ..] | [0, 1..0x80, ..] => utf16(&bytes, u16::from_be_bytes)?,
-        _ => bytes,
-    };
-    if text.contains(&0) {
-        return Err(failed(&"it is neither SQL nor an archive of pg_dump. Write one with: pg_dump --file schema.sql"));
-    }
-    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
-    let mut sql = Vec::with_capacity(text.len());
-    for line in text.split_inclusive(|byte| *byte == b'\n') {
-        let line = line.strip_suffix(b"\n").unwrap_or(line);
-        sql.extend_from_slice(line.strip_suffix(b"\r").unwrap_or(line));
-        sql.push(b'\n');
-    }
-    Ok(Content::Sql(sql))
-}
-
-/// A file with the files that it includes: psql runs on a node, where they don't exist.
-#[derive(Debug, Default)]
+/// What is known of a file with the files that it includes. psql runs on a node, where they don't exist.
+#[derive(Clone, Debug, Default)]
 pub(super) struct Script {
-    text: Vec<u8>,
-    /// The number of complete lines in `text`.
-    lines: usize,
     origins: Vec<Origin>,
-    restrict_commands: Vec<Range<usize>>,
     pub roles: Roles,
 }
 
 /// From `script_line` on, the script continues with `file_line` of a file. Both count from 1.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Origin {
     script_line: usize,
     file: String,
@@ -78,74 +28,145 @@ struct Origin {
 }
 
 impl Script {
-    /// The script of the SQL that `path` holds. The error names the line whose included file can't be read.
-    pub fn from_sql(path: &Path, sql: &[u8]) -> Result<Self, String> {
-        let mut script = Self::default();
-        script.append_file(path, sql, 0)?;
-        Ok(script)
+    /// Reads a script to its end. The error says which file can't be read, or ends early.
+    pub fn scan(path: &Path, lines: Lines) -> Result<Self, String> {
+        Self::write(path, lines, "", &mut |_| Ok(()))
     }
 
-    fn append_file(&mut self, path: &Path, sql: &[u8], depth: usize) -> Result<(), String> {
-        self.continue_with(path, 1);
-        let mut copied = 0;
-        for (range, directive) in script::scan(sql, &mut self.roles) {
-            // A meta-command may stand inside a statement that has a directive too.
-            let Some(before) = sql.get(copied..range.start) else { continue };
-            self.append(before);
-            copied = range.end;
-            match directive {
-                Directive::NoTransactionTimeout => self.append(&b"\n".repeat(count_lines(&sql[range]))),
-                Directive::Restrict => {
-                    self.restrict_commands.push(self.text.len()..self.text.len() + range.len());
-                    self.append(&sql[range]);
-                }
-                Directive::Include { path: name, is_relative } => {
-                    let line = count_lines(&sql[..range.start]) + 1;
-                    let failed = |why: &str| format!("{}:{line}: {why}", path.display());
-                    if depth == MAX_INCLUDE_DEPTH {
-                        return Err(failed("the files include each other"));
-                    }
-                    let included = path.parent().filter(|_| is_relative).unwrap_or(Path::new("")).join(name);
-                    let Content::Sql(text) = read_content(&included).map_err(|why| failed(&why))? else {
-                        return Err(failed("an archive of pg_dump can't be included"));
-                    };
-                    self.append(b"\n");
-                    self.append_file(&included, &text, depth + 1)?;
-                    // psql runs a file's last statement even without a semicolon.
-                    self.continue_with(&included, count_lines(&text));
-                    self.append(b";\n");
-                    self.continue_with(path, line);
-                }
-            }
-        }
-        self.append(&sql[copied..]);
-        Ok(())
-    }
-
-    fn append(&mut self, bytes: &[u8]) {
-        self.lines += count_lines(bytes);
-        self.text.extend_from_slice(bytes);
-    }
-
-    fn continue_with(&mut self, path: &Path, file_line: usize) {
-        self.origins.push(Origin { script_line: self.lines + 1, file: path.display().to_string(), file_line });
-    }
-
-    /// The text for the psql of this version, such as "15.18".
-    pub fn text_for(&self, version: &str) -> Vec<u8> {
-        let mut text = self.text.clone();
+    /// Like [`Self::scan`], and gives `output` the text for the psql of this version, such as "15.18". Its error ends the work.
+    pub fn write(path: &Path, lines: Lines, version: &str, output: Output<'_>) -> Result<Self, String> {
         let (major, minor) = version.split_once('.').unwrap_or_default();
-        if RESTRICT_SINCE.iter().any(|(of, since)| *of == major && minor.parse().is_ok_and(|minor: u32| minor < *since))
-        {
-            self.restrict_commands.iter().for_each(|range| text[range.clone()].fill(b' '));
-        }
-        text
+        let is_too_old =
+            |(of, since): &(&str, u32)| *of == major && minor.parse().is_ok_and(|minor: u32| minor < *since);
+        let knows_restrict = !RESTRICT_SINCE.iter().any(is_too_old);
+
+        let mut writer = Writer { script: Self::default(), written_lines: 0, knows_restrict, output };
+        writer.append_file(path, lines, 0)?;
+        Ok(writer.script)
+    }
+
+    /// The SQL of an archive, which has no includes. `name` is what messages call it.
+    pub fn of_archive(name: String, sql: &[u8]) -> Self {
+        let mut roles = Roles::default();
+        Scanner::default().scan(sql, true, &mut roles);
+        Self { origins: vec![Origin { script_line: 1, file: name, file_line: 1 }], roles }
     }
 
     /// `FILE:LINE` for a line of the script.
     pub fn locate(&self, script_line: usize) -> Option<String> {
         let origin = self.origins.iter().rfind(|origin| origin.script_line <= script_line)?;
         Some(format!("{}:{}", origin.file, origin.file_line + script_line - origin.script_line))
+    }
+}
+
+/// Gets the script's text, piece by piece.
+pub(super) type Output<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), String>;
+
+struct Writer<'a> {
+    script: Script,
+    /// The number of complete lines that `output` has got.
+    written_lines: usize,
+    knows_restrict: bool,
+    output: Output<'a>,
+}
+
+/// The part of a file that is written next.
+#[derive(Clone, Copy)]
+struct Part<'a> {
+    path: &'a Path,
+    /// The file's lines before it.
+    lines_before: usize,
+    /// How many files include its file.
+    depth: usize,
+    text: &'a [u8],
+}
+
+impl Writer<'_> {
+    /// Returns how many lines the file has.
+    fn append_file(&mut self, path: &Path, mut lines: Lines, depth: usize) -> Result<usize, String> {
+        self.continue_with(path, 1);
+        let mut scanner = Scanner::default();
+        let mut text = Vec::new();
+        let mut lines_before = 0;
+        let mut has_more = true;
+        while has_more {
+            // An unfinished statement is scanned again, so the part must at least double.
+            let wanted = PART_BYTES.max(2 * text.len());
+            while has_more && text.len() < wanted {
+                has_more = lines.append_next(&mut text).map_err(|error| input::describe_read_error(path, &error))?;
+            }
+            let scanned = scanner.scan(&text, !has_more, &mut self.script.roles);
+            let part = Part { path, lines_before, depth, text: &text[..scanned.length] };
+            self.append_part(part, &scanned)?;
+            lines_before += count_lines(part.text);
+            text.drain(..scanned.length);
+        }
+
+        let why = match scanner.early_end() {
+            None => return Ok(lines_before),
+            Some(EarlyEnd::InCopyData) => {
+                "the file ends early, in the rows of a COPY. If they are complete, add a line with \\."
+            }
+            Some(EarlyEnd::InDump) => {
+                "the file ends early: pg_dump's last lines are missing. Copy it again; if you shortened it, remove its \
+                 first comment and its \\restrict too"
+            }
+        };
+        Err(format!("{}:{lines_before}: {why}", path.display()))
+    }
+
+    fn append_part(&mut self, part: Part<'_>, scanned: &Scanned) -> Result<(), String> {
+        let mut copied = 0;
+        for (range, directive) in &scanned.directives {
+            // A meta-command may stand inside a statement that has a directive too.
+            let Some(before) = part.text.get(copied..range.start) else { continue };
+            self.append(before)?;
+            copied = range.end;
+
+            let text = &part.text[range.clone()];
+            match directive {
+                Directive::Restrict if self.knows_restrict => self.append(text)?,
+                Directive::Restrict | Directive::NoTransactionTimeout => {
+                    self.append(&b"\n".repeat(count_lines(text)))?
+                }
+                Directive::Include { path: name, is_relative } => {
+                    let folder = if *is_relative { part.path.parent() } else { None };
+                    let line = part.lines_before + count_lines(&part.text[..range.start]) + 1;
+                    self.include(&folder.unwrap_or(Path::new("")).join(name), part, line)?;
+                }
+            }
+        }
+        self.append(&part.text[copied..])
+    }
+
+    /// Appends the file that this line of `part` includes.
+    fn include(&mut self, included: &Path, part: Part<'_>, line: usize) -> Result<(), String> {
+        let failed = |why: &str| format!("{}:{line}: {why}", part.path.display());
+        if part.depth == MAX_INCLUDE_DEPTH {
+            return Err(failed("the files include each other"));
+        }
+        let content = input::open(included).map_err(|error| failed(&input::describe_read_error(included, &error)))?;
+        let Content::Sql(lines) = content else {
+            return Err(failed("an archive of pg_dump can't be included"));
+        };
+
+        self.append(b"\n")?;
+        let last_line = self.append_file(included, lines, part.depth + 1)?;
+        // psql runs a file's last statement even without a semicolon.
+        self.continue_with(included, last_line);
+        self.append(b";\n")?;
+        self.continue_with(part.path, line);
+        Ok(())
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> Result<(), String> {
+        self.written_lines += count_lines(bytes);
+        (self.output)(bytes)
+    }
+
+    fn continue_with(&mut self, path: &Path, file_line: usize) {
+        let file = path.display().to_string();
+        self.script.origins.push(Origin { script_line: self.written_lines + 1, file, file_line });
     }
 }
 

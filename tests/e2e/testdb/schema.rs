@@ -70,11 +70,16 @@ fn unreadable_file_is_refused_before_a_server_starts() {
     write(&env, "cycle.sql", "\n\\ir cycle.sql\n");
     write(&env, "parent.sql", "SELECT 1;\n\\i absent.sql\n");
     write(&env, "directory/toc.dat", "PGDMP");
+    let cut_in_rows = &DUMP[..DUMP.find("tea").unwrap()];
+    write(&env, "short.sql", cut_in_rows);
+    write(&env, "rows.sql", cut_in_rows.replace("\\restrict abc123", ""));
     for (file, message) in [
         ("absent.sql", "can't read absent.sql"),
         ("picture.sql", "neither SQL nor an archive"),
         ("cut.sql", "not valid UTF-16"),
-        ("cut.sql.gz", "can't read cut.sql.gz"),
+        ("cut.sql.gz", "can't read cut.sql.gz: the file ends early"),
+        ("short.sql", "short.sql:10: the file ends early"),
+        ("rows.sql", "rows.sql:10: the file ends early, in the rows of a COPY"),
         ("cycle.sql", "cycle.sql:2: the files include each other"),
         ("parent.sql", "parent.sql:2: can't read absent.sql"),
         ("directory", "pg_restore --file"),
@@ -114,6 +119,12 @@ fn every_encoding_and_dump_format_gives_the_same_database() {
     }
     write(&env, "cut", &fs::read(env.path().join("custom")).unwrap()[..300]);
     assert_refused(&env, "cut", "cut: pg_restore: error");
+    assert_eq!(output(&mut testdb(&env, "--schema large.sql", "pg_dump -Fc -f custom && pg_dump -Ft -f tar")).0, 0);
+    for file in ["custom", "tar"] {
+        let whole = fs::read(env.path().join(file)).unwrap();
+        write(&env, "half", &whole[..whole.len() / 2]);
+        assert_refused(&env, "half", "file ends early");
+    }
     write(&env, "early.sql", format!("\nSELEC 1;\n{rows}"));
     assert_refused(&env, "early.sql", "early.sql:2: ERROR:  syntax error");
 }
@@ -151,4 +162,21 @@ fn schema_is_loaded_in_docker_without_a_local_psql() {
     command.args(["--mount", "sh", "-c", hide, "sh"]).arg(inner.get_program()).args(inner.get_args());
     let (code, out, err) = output(command.envs(env.env()).current_dir(env.path()));
     assert_eq!((code, out.as_str()), (0, "2|KÄSE|t"), "{err}");
+}
+
+/// The dump is four times as large as the memory that replab may use.
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn large_dump_is_streamed() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    let mut file = fs::File::create(env.path().join("large.sql")).unwrap();
+    file.write_all(b"CREATE TABLE big (a text);\nCOPY big FROM stdin;\n").unwrap();
+    let row = "x".repeat(100_000) + "\n";
+    (0..4_000).for_each(|_| file.write_all(row.as_bytes()).unwrap());
+    file.write_all(b"\\.\n").unwrap();
+
+    let script = r#"sql "$DATABASE_URL" -c "SELECT count(*) FROM big"; awk '/VmHWM/ { print $2 }' /proc/$PPID/status"#;
+    let (code, out, err) = output(&mut testdb(&env, "--schema large.sql", script));
+    let (rows, peak_kb) = out.split_once('\n').expect(&err);
+    assert!(code == 0 && rows == "4000" && peak_kb.parse::<u32>().unwrap() < 100_000, "{out}\n{err}");
 }

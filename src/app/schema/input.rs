@@ -1,0 +1,144 @@
+//! Opens a `--schema` file as a stream: decompressed, and as lines of UTF-8 if it is text.
+
+use std::io::{self, BufRead, BufReader, Cursor, ErrorKind, Read};
+use std::path::Path;
+
+use flate2::read::MultiGzDecoder;
+
+use crate::scenario::regular_file;
+
+const BUFFER_BYTES: usize = 64 << 10;
+/// PostgreSQL takes no longer statement, and no longer row.
+const MAX_STATEMENT_BYTES: usize = 1 << 30;
+
+type Stream = Box<dyn BufRead + Send>;
+
+/// What a file holds.
+pub(super) enum Content {
+    Sql(Lines),
+    /// An archive of pg_dump, with the value of pg_restore's `--format`.
+    Archive(Stream, &'static str),
+}
+
+/// The message for a file that can't be read.
+pub(super) fn describe_read_error(path: &Path, error: &io::Error) -> String {
+    let why = match error.kind() {
+        ErrorKind::UnexpectedEof => "the file ends early. Copy it again".to_owned(),
+        _ => error.to_string(),
+    };
+    format!("can't read {}: {why}", path.display())
+}
+
+/// Opens a file, which may be compressed by gzip, and recognises its content by its first bytes.
+pub(super) fn open(path: &Path) -> io::Result<Content> {
+    if path.join("toc.dat").is_file() {
+        return Err(io::Error::other(
+            "it is a dump in directory format. Convert it: pg_restore --file schema.sql DIRECTORY",
+        ));
+    }
+    let (mut start, mut stream) = peek(regular_file::open(path)?)?;
+    if start.starts_with(b"\x1f\x8b") {
+        (start, stream) = peek(MultiGzDecoder::new(stream))?;
+    }
+
+    let encoding = match &start[..] {
+        [b'P', b'G', b'D', b'M', b'P', ..] => return Ok(Content::Archive(stream, "custom")),
+        b"toc.dat\0" => return Ok(Content::Archive(stream, "tar")),
+        [0xff, 0xfe, ..] | [1..0x80, 0, ..] => Encoding::Utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..0x80, ..] => Encoding::Utf16(u16::from_be_bytes),
+        _ => Encoding::Bytes,
+    };
+    Ok(Content::Sql(Lines { stream, encoding, is_at_start: true }))
+}
+
+/// Reads a tar archive to its end, because pg_restore never returns from one that is cut inside a member.
+pub(super) fn validate_tar(stream: Stream) -> io::Result<()> {
+    let mut archive = tar::Archive::new(stream);
+    for member in archive.entries()? {
+        let mut member = member.map_err(|_| ErrorKind::UnexpectedEof)?;
+        if io::copy(&mut member, &mut io::sink())? < member.size() {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+    }
+    Ok(())
+}
+
+/// The first eight bytes, and a stream that still has them.
+fn peek(mut reader: impl Read + Send + 'static) -> io::Result<(Vec<u8>, Stream)> {
+    let mut start = Vec::new();
+    reader.by_ref().take(8).read_to_end(&mut start)?;
+    let whole = Cursor::new(start.clone()).chain(reader);
+    Ok((start, Box::new(BufReader::with_capacity(BUFFER_BYTES, whole))))
+}
+
+#[derive(Clone, Copy)]
+enum Encoding {
+    /// UTF-8, or the script's own `client_encoding`.
+    Bytes,
+    Utf16(fn([u8; 2]) -> u16),
+}
+
+/// The lines of a script, with Unix line ends and without a byte order mark.
+pub(super) struct Lines {
+    stream: Stream,
+    encoding: Encoding,
+    is_at_start: bool,
+}
+
+impl Lines {
+    /// Appends the next line with its line break, which even the last one gets. False at the end of the file.
+    pub fn append_next(&mut self, text: &mut Vec<u8>) -> io::Result<bool> {
+        let start = text.len();
+        loop {
+            let before = text.len();
+            match self.encoding {
+                Encoding::Bytes => drop(self.stream.by_ref().take(BUFFER_BYTES as u64).read_until(b'\n', text)?),
+                Encoding::Utf16(unit) => self.append_utf16_character(unit, text)?,
+            }
+            if text[before..].contains(&0) {
+                return Err(io::Error::other(
+                    "it is neither SQL nor an archive of pg_dump. Write one with: pg_dump --file schema.sql",
+                ));
+            }
+            if text.len() > MAX_STATEMENT_BYTES {
+                return Err(io::Error::other(
+                    "a statement or a row is longer than 1 GB: a closing quote may be missing",
+                ));
+            }
+            if text.len() == before || text.ends_with(b"\n") {
+                break;
+            }
+        }
+        if text.len() == start {
+            return Ok(false);
+        }
+
+        for line_end in [b'\n', b'\r'] {
+            if text[start..].last() == Some(&line_end) {
+                text.pop();
+            }
+        }
+        text.push(b'\n');
+        let mark = "\u{feff}".as_bytes();
+        if std::mem::take(&mut self.is_at_start) && text[start..].starts_with(mark) {
+            text.drain(start..start + mark.len());
+        }
+        Ok(true)
+    }
+
+    /// Appends nothing at the end of the file.
+    fn append_utf16_character(&mut self, unit: fn([u8; 2]) -> u16, text: &mut Vec<u8>) -> io::Result<()> {
+        if self.stream.fill_buf()?.is_empty() {
+            return Ok(());
+        }
+        let units = std::iter::from_fn(|| {
+            let mut pair = [0; 2];
+            self.stream.read_exact(&mut pair).ok().map(|()| unit(pair))
+        });
+        let Some(Ok(character)) = char::decode_utf16(units).next() else {
+            return Err(io::Error::other("it is not valid UTF-16"));
+        };
+        text.extend(character.encode_utf8(&mut [0; 4]).as_bytes());
+        Ok(())
+    }
+}
