@@ -18,9 +18,11 @@ use crate::model::lab::messages::Msg;
 pub mod as_scenario;
 pub mod bounded;
 pub mod format_1;
+mod home;
 pub mod keyframes;
 pub mod shipped;
 
+pub use home::Home;
 pub use keyframes::{RecordingIndex, RecordingPlayer};
 
 /// The version of the format. It is incremented when an older replab could not read what a newer one writes.
@@ -121,19 +123,31 @@ pub struct ChunkLocation {
 pub struct RecordingChunk {
     text: Vec<u8>,
     span: Option<(Stamp, Stamp)>,
+    home: Home,
 }
 
 impl RecordingChunk {
+    /// An empty one, whose messages will have `~` in place of the home directory.
+    pub fn hiding(home: Home) -> Self {
+        Self { home, ..Self::default() }
+    }
+
     pub fn is_empty(&self) -> bool {
         self.span.is_none()
     }
 
     /// Adds a message; true when the chunk is full.
     pub fn push_and_check_full(&mut self, at: Stamp, msg: &Msg) -> serde_json::Result<bool> {
-        let kept = self.text.len();
-        if let Err(error) = serde_json::to_writer(&mut self.text, &(at, msg)) {
-            self.text.truncate(kept);
-            return Err(error);
+        if let Msg::Open(config) = msg {
+            // The lesson's steps stay as their author wrote them, because `grade` compares them.
+            let mut config = config.clone();
+            config.source = self.home.hide(&config.source).into_owned();
+            if let Some(script) = &mut config.script {
+                script.name = self.home.hide(&script.name).into_owned();
+            }
+            self.text.extend(serde_json::to_vec(&(at, Msg::Open(config)))?);
+        } else {
+            self.text.extend(self.home.hide(&serde_json::to_string(&(at, msg))?).as_bytes());
         }
         self.text.push(b'\n');
         let from = self.span.map_or(at, |(from, _)| from);

@@ -13,7 +13,7 @@ use crate::model::lab::messages::{LabConfig, Msg};
 use crate::model::{Lab, Stamp};
 use crate::recording::keyframes::RecordingSource;
 use crate::recording::{
-    ChainLink, ChunkLocation, FORMAT, Header, RecordingChunk, RecordingIndex, encode_header, read_header,
+    ChainLink, ChunkLocation, FORMAT, Header, Home, RecordingChunk, RecordingIndex, encode_header, read_header,
 };
 use crate::scenario::regular_file;
 
@@ -76,7 +76,9 @@ impl Recorder {
     }
 
     /// Creates the file and writes its header.
-    pub fn start(target: &RecordingTarget, header: Header) -> io::Result<Self> {
+    pub fn start(target: &RecordingTarget, mut header: Header) -> io::Result<Self> {
+        let home = home_directory();
+        header.source = home.hide(&header.source).into_owned();
         let (path, limit) = match target {
             RecordingTarget::File(path) => (path.clone(), u64::MAX),
             RecordingTarget::Recent(dir) => {
@@ -101,7 +103,7 @@ impl Recorder {
             ended: None,
             closed: false,
             full: false,
-            chunk: RecordingChunk::default(),
+            chunk: RecordingChunk::hiding(home),
             chain: ChainLink::after_header(&bytes),
             written,
             limit,
@@ -167,6 +169,13 @@ impl Recorder {
         self.chunk = RecordingChunk::default();
         self.ended = Some(why);
     }
+}
+
+/// The user's home directory, as `HOME` names it and with its symbolic links resolved.
+fn home_directory() -> Home {
+    let named = std::env::home_dir();
+    let resolved = named.as_ref().and_then(|home| home.canonicalize().ok());
+    Home::new(named.iter().chain(&resolved).map(PathBuf::as_path))
 }
 
 impl Drop for Recorder {
