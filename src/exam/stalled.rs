@@ -12,7 +12,7 @@ use crate::model::basics::text::joined;
 const NAMED_STATEMENTS: usize = 3;
 const LISTED_STATEMENTS: usize = 100;
 
-const RECONNECT: &str = "Every thread and worker must catch the error and reconnect.";
+const RECONNECT: &str = "Every thread and worker must catch the error and reconnect, or be restarted when it exits.";
 const ANY_SERVER: &str = "Let readers reconnect and accept any server: target_session_attrs=prefer-standby.";
 const LEFTOVER: &str =
     "Look for a row that the interrupted work has left behind, such as a job that stays marked as running.";
@@ -22,7 +22,7 @@ pub(super) const SESSION_STATE: &str =
 /// What the program did before a fault, and has not done since the cluster recovered.
 #[derive(Debug, Default)]
 pub(super) struct Stalled {
-    awaited: BTreeMap<Activity, Awaited>,
+    missing: BTreeMap<Activity, Awaited>,
     /// For each shape, the tables that it has changed since then, and didn't before.
     new_tables: BTreeMap<u64, BTreeSet<String>>,
     /// What has happened again.
@@ -30,13 +30,13 @@ pub(super) struct Stalled {
 }
 
 impl Stalled {
-    pub(super) fn new(awaited: BTreeMap<Activity, Awaited>) -> Self {
-        Self { awaited, ..Self::default() }
+    pub(super) fn new(missing: BTreeMap<Activity, Awaited>) -> Self {
+        Self { missing, ..Self::default() }
     }
 
     /// Records an activity after the cluster's recovery.
     pub(super) fn record(&mut self, activity: &Activity) {
-        if self.awaited.remove(activity).is_some() {
+        if self.missing.remove(activity).is_some() {
             self.resumed.insert(activity.clone());
         } else if let Activity::Change(shape, table) = activity
             && !self.resumed.contains(activity)
@@ -68,14 +68,16 @@ impl Stalled {
     pub(super) fn describe_failure(&self, limit: &str, promoted: Option<&NodeName>) -> Option<Problem> {
         let mut lines = Vec::new();
         let mut advice = Vec::new();
-        for (activity, awaited) in self.with(Regularity::Regular) {
+        let mut regular: Vec<_> = self.with(Regularity::Regular).collect();
+        regular.sort_by_key(|(_, awaited)| (Reverse(awaited.last), &awaited.text));
+        for (activity, awaited) in regular {
             let text = &awaited.text;
             match activity {
                 Activity::Statement(_) => {
                     lines.push(format!("`{text}` no longer runs"));
                     advice.push(if Some(&awaited.node) == promoted { ANY_SERVER } else { RECONNECT });
                 }
-                Activity::Change(shape, _) if self.awaited.contains_key(&Activity::Statement(*shape)) => {}
+                Activity::Change(shape, _) if self.missing.contains_key(&Activity::Statement(*shape)) => {}
                 Activity::Change(shape, table) => match self.new_tables.get(shape) {
                     Some(others) => {
                         lines.push(format!("`{text}` now changes {}, instead of {table}", joined(others, ", ")));
@@ -115,7 +117,7 @@ impl Stalled {
         }
 
         let why = format!(
-            "This happened two or three times before the fault, and not within {limit} after it:\n{}",
+            "Work that ran two or three times before the fault did not resume within {limit}:\n{}",
             list_first(&lines)
         );
         Some(Problem::new(why, "Raise --warm-up, so that the exam sees whether it is regular work."))
@@ -128,13 +130,13 @@ impl Stalled {
             return None;
         }
         Some(format!(
-            "Not checked, because it ran too seldom before the fault (see --warm-up):\n{}",
+            "Not checked, as too seldom. For a slow job, set --warm-up to four of its periods and --recover to two:\n{}",
             list_first(&statements)
         ))
     }
 
     fn with(&self, regularity: Regularity) -> impl Iterator<Item = (&Activity, &Awaited)> {
-        self.awaited.iter().filter(move |(_, awaited)| awaited.regularity == regularity)
+        self.missing.iter().filter(move |(_, awaited)| awaited.regularity == regularity)
     }
 
     fn tables(&self, regularity: Regularity) -> Vec<String> {

@@ -34,7 +34,7 @@ fn dead_job_with_a_period_of_three_seconds_fails_and_a_setup_statement_is_named(
     let job = r"while echo 'INSERT INTO loose VALUES (1);'; do sleep 3; done | psql -Xq -v ON_ERROR_STOP=1";
     let script = format!("psql -Xc 'TABLE loose'; {job} & {REQUESTS}");
     let trial = only_trial(exam(&env, "--only restart --recover 10s --warm-up default", &script, 1));
-    assert_eq!(trial.metrics.stalled_statements, ["insert into loose values (1)"], "{trial:?}");
+    assert_eq!(trial.metrics.stalled_statements, ["insert into loose values (?)"], "{trial:?}");
     assert_eq!(trial.metrics.seldom_statements, ["table loose"]);
 }
 

@@ -9,6 +9,8 @@ use crate::model::escape_control_chars;
 
 /// How many characters of a statement a report shows.
 const SHOWN_CHARS: usize = 90;
+/// They are taken from so many of its first bytes.
+const EXAMINED_BYTES: usize = 4_000;
 const WRITE_COMMANDS: [&str; 4] = ["insert", "update", "delete", "merge"];
 
 /// A client's statement, or several in one query.
@@ -18,7 +20,7 @@ pub(super) struct Statement {
     pub content: DefaultHasher,
     /// A hash of its words without their values.
     pub shape: u64,
-    /// The beginning of its text, without strings and comments.
+    /// The beginning of its text, without values and comments.
     pub text: Arc<str>,
     /// Whether its words suggest a write. That is all there is to know of a statement that the server never got.
     pub seems_to_write: bool,
@@ -74,9 +76,20 @@ fn seems_to_write(words: &[&str]) -> bool {
     }
 }
 
+/// The code with `?` for each number. Names and parameters such as `$1` keep their digits.
+fn without_numbers(code: &str) -> String {
+    let is_part_of_word = |c: char| c.is_alphanumeric() || "_$.".contains(c);
+    let replace = |piece: &str| {
+        let word = piece.trim_end_matches(|c| !is_part_of_word(c));
+        if word.starts_with(|c: char| c.is_ascii_digit()) { piece.replacen(word, "?", 1) } else { piece.to_owned() }
+    };
+    code.split_inclusive(|c| !is_part_of_word(c)).map(replace).collect()
+}
+
 /// One short line. A long list of columns is left out, because the table says more.
 fn abbreviate(code: &str) -> String {
-    let mut line = joined(code.split_whitespace(), " ");
+    let start = &code[..code.floor_char_boundary(EXAMINED_BYTES)];
+    let mut line = joined(without_numbers(start).split_whitespace(), " ");
     if line.len() > SHOWN_CHARS
         && line.starts_with("select ")
         && let Some((_, rest)) = line.split_once(" from ")
