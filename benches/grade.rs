@@ -62,7 +62,7 @@ async fn grade_class(bench: &mut Bench, case: &Case) -> Run<()> {
     let (lesson, folder, output) = (dir.path().join("hw.toml"), class.path().to_owned(), dir.path().join("out.json"));
     let text = case.homework();
     fs::write(&lesson, &text)?;
-    let copy = StudentCopy::of_text("hw.toml", &text)?;
+    let copy = StudentCopy::of_text("hw.toml", &text, None)?;
     let played = student_messages(case, dir.path(), &copy.text)?;
     let (count, mut bytes) = (bench.rounds(HAND_INS), 0);
     for number in 0..count {

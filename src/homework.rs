@@ -4,11 +4,14 @@
 
 mod class;
 mod lesson;
+mod pairing;
 mod replay;
+mod submitter;
 
 pub use class::{AttemptRule, GradedFile};
 pub use lesson::TeacherLesson;
 pub use replay::{MAX_FILE_BYTES, ReplayedHandIn, replay_hand_in};
+pub use submitter::is_placeholder_name;
 
 use serde::Serialize;
 
@@ -53,7 +56,12 @@ pub struct QuestionResults {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Student {
+    /// What they typed after `--name`, in their first hand-in.
     pub name: String,
+    /// Their name on the course platform, from the name of a folder or file; None if there is none.
+    pub platform_name: Option<String>,
+    /// Their number there.
+    pub platform_id: Option<String>,
     /// The sum over the hand-ins that count.
     pub points: u32,
     /// Oldest first.
@@ -61,6 +69,14 @@ pub struct Student {
 }
 
 impl Student {
+    /// What a table calls them: the platform's name and number, or else the name that they typed.
+    pub fn label(&self) -> String {
+        match (&self.platform_name, &self.platform_id) {
+            (Some(name), Some(id)) => format!("{name} ({id})"),
+            _ => self.name.clone(),
+        }
+    }
+
     /// The hand-in that counts for a lesson.
     pub fn result_for(&self, lesson: &str) -> Option<&GradedHandIn> {
         self.hand_ins.iter().find(|one| one.counts && one.lesson.as_deref() == Some(lesson))
@@ -96,6 +112,7 @@ pub enum FlagKind {
     DamagedFile,
     IdenticalRecordings,
     SeveralAttempts,
+    NoName,
 }
 
 impl FlagKind {
@@ -106,6 +123,7 @@ impl FlagKind {
             Self::DamagedFile => "damaged file",
             Self::IdenticalRecordings => "identical recordings",
             Self::SeveralAttempts => "several attempts",
+            Self::NoName => "no name",
         }
     }
 }

@@ -328,8 +328,9 @@ fn format_step_result(script: &Script, step: &Step, result: &StepResult) -> Stri
             let choices = question.choices.iter().enumerate().map(|(n, choice)| format!("  {}. {choice}\n", n + 1));
             format!("\n{}\n\n{}\n", question.text, choices.collect::<String>())
         }
-        StepKind::Reveal(from_args) if result.ok => {
-            let why = script.question_at_step(*from_args).map_or("", |q| &q.why);
+        StepKind::Reveal(asked) if result.ok && script.hides_answer(*asked) => format!("\n  {}\n", result.detail),
+        StepKind::Reveal(asked) if result.ok => {
+            let why = script.question_at_step(*asked).map_or("", |q| &q.why);
             format!("\n  {}\n\n{why}\n", result.detail)
         }
         StepKind::Do(_) | StepKind::Together(_) | StepKind::Pause(_) if result.ok => String::new(),

@@ -6,7 +6,7 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use super::values::parse_writable_path;
-use crate::homework::AttemptRule;
+use crate::homework::{AttemptRule, is_placeholder_name};
 use crate::model::basics::text::is_terminal_control_char;
 
 const NAME_CHARS: usize = 100;
@@ -30,12 +30,15 @@ pub struct StudentCopyArgs {
     /// The file to write. Only an earlier student's copy is overwritten.
     #[arg(value_name = "OUT.toml", value_parser = parse_writable_path)]
     pub out: PathBuf,
+    /// Keep only the first N hints of each step. A last hint that is the solution is always left out.
+    #[arg(long, value_name = "N")]
+    pub hints: Option<usize>,
 }
 
 /// The arguments of `replab grade`.
 #[derive(Args, Clone, Debug)]
 pub struct GradeArgs {
-    /// Folders with hand-ins, also in subfolders, or single files.
+    /// Folders with hand-ins, also in subfolders; zip files from Moodle or Canvas; or single files.
     #[arg(required = true, value_name = "FOLDER")]
     pub folders: Vec<PathBuf>,
     /// Your lesson files. The built-in lessons are known without this.
@@ -80,7 +83,9 @@ fn attempt_rule_parser() -> impl TypedValueParser<Value = AttemptRule> {
 /// Invisible characters come with a name that was copied from a web page.
 fn parse_student_name(text: &str) -> Result<String, String> {
     let name = text.split_whitespace().collect::<Vec<_>>().join(" ").replace(is_terminal_control_char, "");
-    if (1..=NAME_CHARS).contains(&name.trim().chars().count()) {
+    if is_placeholder_name(&name) {
+        Err("write your own name instead of this example".to_owned())
+    } else if (1..=NAME_CHARS).contains(&name.trim().chars().count()) {
         Ok(name.trim().to_owned())
     } else {
         Err(format!("a name has 1 to {NAME_CHARS} characters"))

@@ -6,11 +6,13 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use unicode_normalization::UnicodeNormalization as _;
 
+use crate::homework::submitter::{Submitter, is_placeholder_name};
 use crate::homework::{
     Flag, FlagKind, GradedHandIn, Grades, LessonResults, QuestionResults, ReplayedHandIn, SkippedFile, Student,
     TeacherLesson,
 };
 use crate::model::basics::text::{clip_chars, joined};
+use crate::report::learner::QuestionReport;
 
 /// A flag names at most so many other files.
 const NAMED_FILES: usize = 3;
@@ -41,7 +43,9 @@ impl AttemptRule {
 /// One file's result, before it is compared with the others.
 #[derive(Clone, Debug)]
 pub struct GradedFile {
+    /// The name that was typed.
     student: String,
+    submitter: Option<Submitter>,
     started: Option<jiff::Timestamp>,
     identity: Vec<u8>,
     result: GradedHandIn,
@@ -53,7 +57,11 @@ impl GradedFile {
         let (learner, change) = lesson.map(|lesson| lesson.evaluate(played)).unzip();
         let unknown = || format!("name the file of \"{}\" with --lesson", clip_chars(&played.script.title, 80));
         let damage = |why: &String| format!("{why}; graded up to {}", played.now.format_elapsed());
+        let student: String = played.hand_in.name.nfc().collect();
+        let submitter = Submitter::from_path(&file);
+        let is_anonymous = submitter.is_none() && is_placeholder_name(&student);
         let flags = [
+            (FlagKind::NoName, is_anonymous.then(|| format!("\"{student}\" is nobody's name: ask who sent this file"))),
             (FlagKind::UnknownLesson, lesson.is_none().then(unknown)),
             (FlagKind::ChangedLesson, change.flatten()),
             (FlagKind::DamagedFile, played.damage.as_ref().map(damage)),
@@ -66,8 +74,18 @@ impl GradedFile {
             flags: flags.into_iter().filter_map(|(kind, why)| Some(Flag { kind, why: why? })).collect(),
             learner,
         };
-        let student = played.hand_in.name.nfc().collect();
-        Self { student, started: played.started, identity: played.identity.clone(), result }
+        Self { student, submitter, started: played.started, identity: played.identity.clone(), result }
+    }
+
+    /// Equal for the files of one student. The students are sorted by it.
+    fn student_key(&self) -> (String, String) {
+        let (name, id) = match &self.submitter {
+            Some(submitter) => (&submitter.name, submitter.id.as_str()),
+            None if is_placeholder_name(&self.student) => (&self.student, self.result.file.as_str()),
+            None => (&self.student, ""),
+        };
+        // Decomposed, so that Émile sorts with E.
+        (name.to_lowercase().nfd().collect(), id.to_owned())
     }
 }
 
@@ -81,17 +99,14 @@ impl Grades {
     ) -> Self {
         files.sort_by(|a, b| (a.started, &a.result.file).cmp(&(b.started, &b.result.file)));
         flag_identical_recordings(&mut files);
-        let mut by_name = BTreeMap::new();
-        for GradedFile { student, result, .. } in files {
-            // Decomposed, so that Émile sorts with E.
-            let key: String = student.to_lowercase().nfd().collect();
-            by_name
-                .entry(key)
-                .or_insert(Student { name: student, points: 0, hand_ins: Vec::new() })
-                .hand_ins
-                .push(result);
+        let mut by_key = BTreeMap::new();
+        for file in files {
+            let key = file.student_key();
+            let (platform_name, platform_id) = file.submitter.map(|submitter| (submitter.name, submitter.id)).unzip();
+            let new = Student { name: file.student, platform_name, platform_id, points: 0, hand_ins: Vec::new() };
+            by_key.entry(key).or_insert(new).hand_ins.push(file.result);
         }
-        let mut students: Vec<Student> = by_name.into_values().collect();
+        let mut students: Vec<Student> = by_key.into_values().collect();
         for student in &mut students {
             student.points = lessons.iter().map(|lesson| choose_attempt(student, &lesson.name, attempt)).sum();
         }
@@ -162,13 +177,12 @@ fn question_results(students: &[Student], lesson: &str) -> Vec<QuestionResults> 
     /// How many answered a question, and how often each wrong choice was given.
     type Tally<'a> = (usize, BTreeMap<&'a str, usize>);
     let mut answers: BTreeMap<(usize, &str), Tally> = BTreeMap::new();
-    for learner in students.iter().filter_map(|student| student.result_for(lesson)?.learner.as_ref()) {
-        for (number, question) in learner.questions.iter().enumerate().filter(|(_, question)| !question.skipped) {
-            let Some(answer) = &question.first_answer else { continue };
+    for student in students {
+        for (number, question) in first_answers(student, lesson) {
             let (answered, wrong) = answers.entry((number, question.question.as_str())).or_default();
             *answered += 1;
             if !question.right {
-                *wrong.entry(answer.as_str()).or_default() += 1;
+                *wrong.entry(question.first_answer.as_deref().unwrap_or_default()).or_default() += 1;
             }
         }
     }
@@ -181,4 +195,18 @@ fn question_results(students: &[Student], lesson: &str) -> Vec<QuestionResults> 
     let mut results: Vec<QuestionResults> = results.collect();
     results.sort_by(|a, b| (b.wrong * a.answered).cmp(&(a.wrong * b.answered)));
     results
+}
+
+/// Each question that the student has answered, by its number, from the first hand-in with an answer. Later ones knew the right answer.
+fn first_answers<'a>(student: &'a Student, lesson: &str) -> BTreeMap<usize, &'a QuestionReport> {
+    let attempts = student.hand_ins.iter().filter(|one| one.lesson.as_deref() == Some(lesson));
+    let mut answers = BTreeMap::new();
+    for learner in attempts.filter_map(|one| one.learner.as_ref()) {
+        for (number, question) in learner.questions.iter().enumerate() {
+            if question.first_answer.is_some() && !question.skipped {
+                answers.entry(number).or_insert(question);
+            }
+        }
+    }
+    answers
 }

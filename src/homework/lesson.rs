@@ -1,11 +1,10 @@
 //! The teacher's lesson: finds the one that a hand-in belongs to, compares the two, and evaluates the hand-in by it.
 //!
 //! A hand-in's messages only make sense with the steps that the student played, so it is replayed with these. Its results count for the
-//! questions and tasks that the teacher's lesson has unchanged, with the teacher's right answers and points.
-
-use std::collections::BTreeMap;
+//! questions and tasks that the teacher's lesson still has, with the teacher's right answers and points.
 
 use crate::homework::ReplayedHandIn;
+use crate::homework::pairing::{pair_goals, pair_questions, shared_steps, translate_choice};
 use crate::model::Stamp;
 use crate::model::basics::text::clip_chars;
 use crate::model::lessons::script::{Script, Step, StepKind};
@@ -25,7 +24,7 @@ impl TeacherLesson {
     /// Loads a lesson by number, name or path. It needs no consent, because nothing of it is run.
     pub fn load(name: &str) -> Result<Self, LoadError> {
         let scenario = scenario::load_with(name, Edition::default(), Consent::Given)?;
-        let fingerprint = StudentCopy::load(name)?.fingerprint;
+        let fingerprint = StudentCopy::load(name, None)?.fingerprint;
         Ok(Self { name: scenario.script.file_stem().to_owned(), scenario, fingerprint })
     }
 
@@ -72,7 +71,7 @@ impl TeacherLesson {
         loop {
             match (ours.next().map(|(_, step)| step), theirs.next().map(|(_, step)| step)) {
                 (None, None) => return None,
-                (Some(ours), Some(theirs)) if ours == theirs => {
+                (Some(ours), Some(theirs)) if is_same_step(&ours, &theirs) => {
                     if ours.is_text() {
                         last_text = ours.name;
                     }
@@ -95,8 +94,15 @@ impl TeacherLesson {
         let record = &played.script.learner;
         script.learner = record.clone();
         script.learner.attempt = None;
-        script.learner.steps =
-            pairs.iter().map(|(ours, theirs)| (*ours, record.of_step(*theirs, played.now))).collect();
+        script.learner.steps.clear();
+        for (ours, theirs) in &pairs {
+            let mut result = record.of_step(*theirs, played.now);
+            if let Some((question, asked)) = script.question_at_step(*ours).zip(played.script.question_at_step(*theirs))
+            {
+                result.first_answer = result.first_answer.and_then(|choice| translate_choice(question, asked, choice));
+            }
+            script.learner.steps.insert(*ours, result);
+        }
         script.hand_in = Some(played.hand_in.clone());
         let hints = record.steps.values().map(|step| step.hints).sum();
         let report = LearnerReport { hints, ..LearnerReport::from_script(&script, played.now) };
@@ -111,40 +117,7 @@ impl TeacherLesson {
     }
 }
 
-/// The steps that a lesson shares with its student's copy, with their indexes. Recipes are left out: they come with the program.
-/// So is feedback, which changes no result.
-fn shared_steps(script: &Script) -> impl Iterator<Item = (usize, Step)> {
-    let is_recipe = |step: &Step| step.is_recipe() && matches!(step.kind, StepKind::Say(_));
-    script.steps.iter().enumerate().filter(move |(_, step)| !step.is_solution && !is_recipe(step)).map(|(at, step)| {
-        // The index of a question depends on the solutions before it.
-        let kind = if step.revealed_question_index().is_some() { StepKind::Reveal(0) } else { step.kind.clone() };
-        (at, Step { kind, note: None, points: None, feedback: Vec::new(), related_recipes: Vec::new(), ..step.clone() })
-    })
-}
-
-/// For each of our questions, the step of theirs with the same text and choices.
-fn pair_questions(ours: &Script, theirs: &Script) -> BTreeMap<usize, usize> {
-    let mut pairs = BTreeMap::new();
-    for at in 0..ours.steps.len() {
-        let Some(question) = ours.question_at_step(at) else { continue };
-        let is_same = |other: &usize| {
-            theirs.question_at_step(*other).is_some_and(|q| q.text == question.text && q.choices == question.choices)
-                && !pairs.values().any(|taken| taken == other)
-        };
-        let found = (0..theirs.steps.len()).find(is_same);
-        pairs.extend(found.map(|other| (at, other)));
-    }
-    pairs
-}
-
-/// For each of our goals, the step of theirs, as long as the goals and all that was done to the cluster before them are the same.
-fn pair_goals(ours: &Script, theirs: &Script) -> Vec<(usize, usize)> {
-    let actions = |script: &Script| -> Vec<(usize, Step)> {
-        let without_texts = |step: Step| Step { name: String::new(), chapter: None, hints: Vec::new(), ..step };
-        shared_steps(script).filter(|(_, step)| !step.is_text()).map(|(at, step)| (at, without_texts(step))).collect()
-    };
-    let same = actions(ours).into_iter().zip(actions(theirs)).take_while(|((_, ours), (_, theirs))| ours == theirs);
-    same.filter(|((_, step), _)| matches!(step.kind, StepKind::Goal { .. }))
-        .map(|((at, _), (other, _))| (at, other))
-        .collect()
+/// A student's copy may lack the last hints.
+fn is_same_step(ours: &Step, theirs: &Step) -> bool {
+    ours.hints.starts_with(&theirs.hints) && Step { hints: theirs.hints.clone(), ..ours.clone() } == *theirs
 }

@@ -24,7 +24,7 @@ fn table_head(grades: &Grades) -> Vec<String> {
 fn table_row(grades: &Grades, student: &Student) -> Vec<String> {
     let cells = grades.lessons.iter().map(|lesson| result_cell(student.result_for(&lesson.lesson)));
     let mark = if flags(student).next().is_some() { " !" } else { "" };
-    once(student.name.clone()).chain(cells).chain([format!("{}/{}{mark}", student.points, grades.max_points)]).collect()
+    once(student.label()).chain(cells).chain([format!("{}/{}{mark}", student.points, grades.max_points)]).collect()
 }
 
 /// "1/3 (2 hints, 1 task by the lab)".
@@ -34,6 +34,8 @@ fn result_cell(result: Option<&GradedHandIn>) -> String {
     let notes = [
         count(learner.hints, "hint"),
         count(learner.count_tasks_solved_by(Solver::Lab), "task").map(|tasks| format!("{tasks} by the lab")),
+        count(learner.tasks.iter().filter(|task| task.given_up).count(), "task")
+            .map(|tasks| format!("{tasks} given up")),
         (!learner.finished).then(|| "not finished".to_owned()),
     ];
     let notes = joined(notes.into_iter().flatten(), ", ");
@@ -82,7 +84,7 @@ pub fn render_text(grades: &Grades) -> String {
     });
     let flagged = grades.students.iter().flat_map(|student| {
         flags(student)
-            .map(move |(one, flag)| format!("{}, {}: {}: {}", student.name, one.file, flag.kind.words(), flag.why))
+            .map(move |(one, flag)| format!("{}, {}: {}: {}", student.label(), one.file, flag.kind.words(), flag.why))
     });
     let (urgent, stray): (Vec<_>, Vec<_>) = grades.skipped.iter().partition(|file| file.needs_attention);
     let skipped =
@@ -107,7 +109,8 @@ pub fn render_csv(grades: &Grades, separator: char) -> String {
         let points = format!("points (of {max_points})");
         [points.as_str(), "hints", "tasks by the lab", "finished"].map(|column| format!("{lesson}: {column}"))
     });
-    let last = [format!("Total (of {})", grades.max_points), "Flags".to_owned(), "Files".to_owned()];
+    let total = format!("Total (of {})", grades.max_points);
+    let last = [total.as_str(), "Flags", "Files", "Platform name", "Platform ID"].map(str::to_owned);
     let head: Vec<String> = once("Student".to_owned()).chain(columns).chain(last).map(|name| csv_text(&name)).collect();
     let row = |student: &Student| -> Vec<String> {
         let results = grades.lessons.iter().flat_map(|lesson| {
@@ -125,7 +128,14 @@ pub fn render_csv(grades: &Grades, separator: char) -> String {
         });
         let flagged = joined(flags(student).map(|(_, flag)| flag.kind.words()), " | ");
         let files = joined(student.hand_ins.iter().map(|one| &one.file), " | ");
-        let last = [student.points.to_string(), csv_text(&flagged), csv_text(&files)];
+        let platform = |text: &Option<String>| csv_text(text.as_deref().unwrap_or_default());
+        let last = [
+            student.points.to_string(),
+            csv_text(&flagged),
+            csv_text(&files),
+            platform(&student.platform_name),
+            platform(&student.platform_id),
+        ];
         once(csv_text(&student.name)).chain(results).chain(last).collect()
     };
     let lines =
@@ -175,7 +185,10 @@ pub fn render_html(grades: &Grades) -> String {
     });
     let flagged = grades.students.iter().flat_map(|student| {
         flags(student).map(move |(one, flag)| {
-            ReportRow::new(Tone::Warn, [student.name.as_str(), one.file.as_str(), flag.kind.words(), flag.why.as_str()])
+            ReportRow::new(
+                Tone::Warn,
+                [student.label().as_str(), one.file.as_str(), flag.kind.words(), flag.why.as_str()],
+            )
         })
     });
     let skipped = grades.skipped.iter().map(|one| ReportRow::new(tone(one.needs_attention), [&one.file, &one.why]));
@@ -191,7 +204,7 @@ pub fn render_html(grades: &Grades) -> String {
     page.text_element("h2", &[], "Each hand-in");
     for student in &grades.students {
         for one in &student.hand_ins {
-            write_hand_in(&mut page, &student.name, one);
+            write_hand_in(&mut page, &student.label(), one);
         }
     }
     page.finish()

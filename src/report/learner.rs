@@ -53,6 +53,9 @@ pub struct TaskReport {
     pub solved_by: Option<Solver>,
     /// Whether the lab ran its solution before that.
     pub solution_shown: bool,
+    /// Whether the learner gave it up instead.
+    #[serde(default)]
+    pub given_up: bool,
     #[serde(flatten)]
     pub effort: Effort,
 }
@@ -116,6 +119,7 @@ impl LearnerReport {
                     task: step.name.clone(),
                     solved_by: record.solved_by,
                     solution_shown: record.is_given_away,
+                    given_up: record.is_given_up,
                     effort: Effort::new(record, step.points, record.solved_by == Some(Solver::Learner)),
                 });
             }
@@ -176,6 +180,7 @@ impl LearnerReport {
             let solver = match task.solved_by {
                 Some(Solver::Learner) => "the learner",
                 Some(Solver::Lab) => "the lab",
+                None if task.given_up => "nobody: given up",
                 None => "nobody",
             };
             let shown = if task.solution_shown { "shown" } else { "not shown" };

@@ -181,6 +181,9 @@ fn chapters_section(script: &Script) -> ReportSection {
 /// The questions whose answers were shown, with what the learner answered.
 fn questions_section(script: &Script) -> ReportSection {
     let row = |step: usize| {
+        if script.hides_answer(step) {
+            return None;
+        }
         let question = script.question_at_step(step)?;
         let tone =
             script.is_answered_correctly(step).map_or(Tone::Plain, |is| if is { Tone::Good } else { Tone::Warn });

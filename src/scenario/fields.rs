@@ -138,6 +138,11 @@ pub static LESSON: TableSchema = TableSchema {
         optional_field("see_also", FieldKind::Texts, "more recipes: the last text names them, and a key shows them"),
         OWN_RECIPES,
         optional_field("student_copy", FieldKind::Text, "the original's fingerprint; `replab student-copy` sets it"),
+        optional_field(
+            "original_has_sql",
+            FieldKind::Flag,
+            "gives the learner the rights that the original does; `replab student-copy` sets it",
+        ),
     ],
 };
 
@@ -448,6 +453,12 @@ pub static STEP: TableSchema = TableSchema {
         action_specific_field(&["ask"], "choices", FieldKind::List, "what can be answered, 2 to 9"),
         action_specific_field(&["ask"], "answer", FieldKind::Integer(1, 9), "which of them is right, from 1"),
         action_specific_field(&["ask"], "why", FieldKind::Text, "the explanation, in markdown: shown with the answer"),
+        action_specific_field(
+            &["ask"],
+            "encoded_answer",
+            FieldKind::Text,
+            "answer and why in a student's copy; `replab student-copy` sets it",
+        ),
         action_specific_field(&["sql"], "on", FieldKind::Text, "the node; a session that is open knows it"),
         action_specific_field(
             &["sql"],

@@ -10,6 +10,7 @@ use crate::model::lessons::condition::SESSION_NAME_RULE;
 use crate::model::lessons::script::{ExpectedResult, LessonQuery, QuizQuestion, Step, StepKind};
 use crate::scenario::fields::{ACTIONS, ANNOTATIONS, FieldKind, STEP};
 use crate::scenario::spanned::{SpannedStep, TextSpans};
+use crate::scenario::student_copy::answers;
 use crate::scenario::table::{self, Span, SpannedText, TomlTable};
 use crate::scenario::tree::FileReader;
 use crate::scenario::vars::{self, Vars};
@@ -304,7 +305,9 @@ impl StepParser<'_, '_> {
             self.reader.error(span.clone(), "the question is empty");
         }
         let missing: Vec<&str> = ["choices", "answer", "why"].into_iter().filter(|f| !self.table.has(f)).collect();
-        if !missing.is_empty() {
+        if let Some(encoded) = self.table.value_span(answers::FIELD) {
+            self.reader.error(encoded, "this was edited, and can't be decoded: get the student's copy again");
+        } else if !missing.is_empty() {
             self.reader.error(span.clone(), format!("a question without {}", missing.join(", ")));
         }
         if let Some(choices_span) = self.table.value_span("choices") {

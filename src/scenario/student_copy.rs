@@ -5,10 +5,13 @@ use sha2::{Digest as _, Sha256};
 use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
 
-use crate::scenario::fields::{ACTIONS, LESSON};
+use crate::scenario::fields::LESSON;
 use crate::scenario::table::scalar_as_setting_text;
 use crate::scenario::tree::FileReader;
 use crate::scenario::{Consent, Diagnostics, Edition, LoadError, SHIPPED, find_lesson_name_and_text, parse_with};
+
+pub(super) mod answers;
+mod hints;
 
 /// The field that marks a copy. It has the original's fingerprint.
 pub(super) const FIELD: &str = "student_copy";
@@ -24,38 +27,52 @@ pub struct StudentCopy {
     pub text: String,
     /// That of the original. A lesson that is a copy itself keeps the one that it has.
     pub fingerprint: String,
+    /// How many hints were left out because they are the solution.
+    pub solution_hints: usize,
 }
 
 impl StudentCopy {
-    /// Makes the copy of a lesson's text; `name` is for messages. The error has the diagnostics of an invalid lesson.
-    pub fn of_text(name: &str, text: &str) -> Result<Self, Diagnostics> {
+    /// Makes the copy of a lesson's text, with so many hints for each step at most; `name` is for messages.
+    /// The error has the diagnostics of an invalid lesson.
+    pub fn of_text(name: &str, text: &str, max_hints: Option<usize>) -> Result<Self, Diagnostics> {
         // Nothing is run here.
-        parse_with(name, text, Edition::default(), Consent::Given)?;
-        let (table, fingerprint) = copy_and_fingerprint(read_values(text));
-        Ok(Self { text: format!("{HEADING}{table}"), fingerprint })
+        let lesson = parse_with(name, text, Edition::default(), Consent::Given)?;
+        let mut original = read_values(text);
+        let fingerprint = fingerprint_of(&original);
+
+        let solution_hints = change_steps(&mut original, |steps| hints::limit(steps, max_hints.unwrap_or(usize::MAX)));
+        let mut copy = without_solutions(original);
+        change_steps(&mut copy, |steps| steps.iter_mut().for_each(answers::encode));
+        copy.insert(FIELD.to_owned(), Value::String(fingerprint.clone()));
+        if lesson.has_own_sql {
+            copy.insert(SQL_FIELD.to_owned(), Value::Boolean(true));
+        }
+        Ok(Self { text: format!("{HEADING}{copy}"), fingerprint, solution_hints })
     }
 
     /// Makes the copy of a lesson that is found as by [`super::load`].
-    pub fn load(name: &str) -> Result<Self, LoadError> {
+    pub fn load(name: &str, max_hints: Option<usize>) -> Result<Self, LoadError> {
         let (name, text) = find_lesson_name_and_text(name)?;
-        Ok(Self::of_text(&name, &text)?)
+        Ok(Self::of_text(&name, &text, max_hints)?)
     }
 }
 
-/// Whether a text is the unchanged copy of a lesson that is shipped, or was in a release.
+/// Whether a text is the copy of a lesson that is shipped, or was in a release. Only its hints may differ: nothing runs them.
 pub(super) fn is_copy_of_shipped_lesson(text: &str) -> bool {
-    text.contains(FIELD) && {
-        let values = read_values(text);
-        let title = values.get("title").and_then(Value::as_str).unwrap_or_default();
-        let mut candidates = SHIPPED.iter().filter(|(_, shipped)| shipped.contains(title));
-        candidates.any(|(_, shipped)| copy_and_fingerprint(read_values(shipped)).0 == values) || was_released(values)
+    if !text.contains(FIELD) {
+        return false;
     }
-}
-
-fn was_released(mut copy: Table) -> bool {
-    copy.remove(FIELD);
+    let mut copy = read_values(text);
+    copy.retain(|field, _| field != FIELD && field != SQL_FIELD);
     let digest = digest_of(&copy);
-    include_str!("../../assets/released-lessons.txt").lines().any(|line| line.starts_with(&digest))
+    if include_str!("../../assets/released-lessons.txt").lines().any(|line| line.starts_with(&digest)) {
+        return true;
+    }
+
+    let copy = without_hints(copy);
+    let title = copy.get("title").and_then(Value::as_str).unwrap_or_default();
+    let mut candidates = SHIPPED.iter().filter(|(_, shipped)| shipped.contains(title));
+    candidates.any(|(_, shipped)| without_hints(without_solutions(read_values(shipped))) == copy)
 }
 
 /// The values of a lesson, under their standard names; empty if it isn't TOML.
@@ -79,41 +96,58 @@ fn to_value(value: &DeValue<'_>) -> Value {
     }
 }
 
-fn copy_and_fingerprint(mut lesson: Table) -> (Table, String) {
-    if let Some(Value::Array(steps)) = lesson.get_mut("step") {
-        *steps = without_solutions_and_notes(std::mem::take(steps));
-    }
-    // A variable that only a solution or a note uses would give it away.
+/// Changes the steps of a lesson, and removes those that are empty afterwards.
+fn change_steps<T>(lesson: &mut Table, change: impl FnOnce(&mut Vec<Table>) -> T) -> T {
+    let items = lesson.get("step").and_then(Value::as_array).into_iter().flatten();
+    let mut steps: Vec<Table> = items.filter_map(Value::as_table).cloned().collect();
+    let result = change(&mut steps);
+    steps.retain(|step| !step.is_empty());
+    lesson.insert("step".to_owned(), steps.into());
+    result
+}
+
+fn without_solutions(mut lesson: Table) -> Table {
+    change_steps(&mut lesson, remove_solutions_and_notes);
+    without_unused_variables(lesson)
+}
+
+fn without_hints(mut lesson: Table) -> Table {
+    change_steps(&mut lesson, |steps| steps.iter_mut().for_each(|step| step.retain(|field, _| field != "hint")));
+    without_unused_variables(lesson)
+}
+
+/// A variable that only a solution, a note or a removed hint uses would give it away.
+fn without_unused_variables(mut lesson: Table) -> Table {
     let steps = lesson.get("step").map(ToString::to_string).unwrap_or_default();
     if let Some(Value::Table(vars)) = lesson.get_mut("vars") {
         vars.retain(|name, _| steps.contains(&format!("${{{name}}}")));
     }
     lesson.retain(|_, value| value.as_table().is_none_or(|table| !table.is_empty()));
-    let fingerprint = lesson.get(FIELD).and_then(Value::as_str).map_or_else(|| fingerprint_of(&lesson), str::to_owned);
-    lesson.insert(FIELD.to_owned(), Value::String(fingerprint.clone()));
-    (lesson, fingerprint)
+    lesson
 }
 
-fn without_solutions_and_notes(steps: Vec<Value>) -> Vec<Value> {
-    let (mut kept, mut annotations) = (Vec::new(), Vec::new());
-    for step in steps {
-        let Value::Table(mut step) = step else { continue };
+fn remove_solutions_and_notes(steps: &mut Vec<Table>) {
+    let mut annotations = Vec::new();
+    for mut step in std::mem::take(steps) {
         step.retain(|field, _| field != "note");
         if step.contains_key("solution") {
             annotations.clear();
-        } else if ACTIONS.iter().any(|action| step.contains_key(*action)) {
-            kept.append(&mut annotations);
-            kept.push(Value::Table(step));
-        } else if !step.is_empty() {
+        } else if hints::has_action(&step) {
+            steps.append(&mut annotations);
+            steps.push(step);
+        } else {
             // A chapter or hint that stands alone belongs to the next step.
-            annotations.push(Value::Table(step));
+            annotations.push(step);
         }
     }
-    kept
 }
 
+/// It is that of the copy with all hints and plain answers, so the options of `student-copy` don't change it.
 fn fingerprint_of(lesson: &Table) -> String {
-    digest_of(lesson)[..16].to_owned()
+    match lesson.get(FIELD).and_then(Value::as_str) {
+        Some(fingerprint) => fingerprint.to_owned(),
+        None => digest_of(&without_solutions(lesson.clone()))[..16].to_owned(),
+    }
 }
 
 /// SHA-256, in hexadecimal. Points don't count, so that a teacher can change them after handing the lesson out.

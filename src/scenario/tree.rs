@@ -12,6 +12,7 @@ use crate::model::escape_control_chars;
 use crate::scenario::characters::{self, KEEP_BACKSLASHES};
 use crate::scenario::diagnostic::{Diagnostic, Diagnostics, Severity};
 use crate::scenario::fields::{ALIASES, Field, FieldKind, GOAL_QUERY, TableSchema};
+use crate::scenario::student_copy::answers;
 use crate::scenario::table::{
     Span, SpannedText, parse_duration_ms, scalar_as_setting_text, span_without_quotes, value_as_u32,
 };
@@ -47,6 +48,7 @@ impl<'a> FileReader<'a> {
         }
         let mut tree = errors.is_empty().then(|| tree.into_inner())?;
         resolve_aliases(&mut tree, shape);
+        answers::decode_all(&mut tree);
         self.check_shape(&tree, shape, 0..0);
         Some(tree)
     }
@@ -202,8 +204,8 @@ impl<'a> FileReader<'a> {
             text.char_indices().find(|(at, c)| is_terminal_control_char(*c) && !harmless(&text[*at..]))
         {
             let position = self.span_of_word_within(&span, &c.to_string());
-            let is_escaped = position == span;
-            let position = if is_escaped { span_without_quotes(self.text, span) } else { position };
+            let is_escaped = position == span && "\u{8}\u{c}\u{1b}\r".contains(c);
+            let position = if position == span { span_without_quotes(self.text, span) } else { position };
             let why = format!("a terminal would act on U+{:04X} instead of showing it: leave it out", u32::from(c));
             self.error(position, if is_escaped { format!("{why}. {KEEP_BACKSLASHES}") } else { why });
         } else if let Some((position, why)) = characters::find_accidental_escape(self.text, &span) {

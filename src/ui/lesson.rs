@@ -341,7 +341,7 @@ fn finished_lesson_lines(script: &Script, width: usize, view: &View) -> Vec<Line
     let (sign, style) = if bad == 0 { ("✔", theme.badge_good) } else { ("✖", theme.badge_bad) };
     let learner = script.interactive.then(|| LearnerReport::from_script(script, Stamp(0)));
     let mut parts = learner.map(|learner| learner.summary_parts("you")).unwrap_or_default();
-    if bad > 0 || parts.is_empty() {
+    if (bad > 0 && !script.has_given_up) || parts.is_empty() {
         parts.insert(0, format!("{good} of {} checks passed", good + bad));
     }
     let next = if view.next_lesson_name(script).is_ok() { "N next lesson  " } else { "" };

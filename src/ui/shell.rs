@@ -290,6 +290,8 @@ pub(super) fn draw_key_hints(buf: &mut Buffer, area: Rect, shell: &ShellScreen, 
                 add(HINT_KEY, "hint");
             } else if script.can_show_solution() {
                 add(HINT_KEY, "solution");
+            } else if script.can_give_up() {
+                add(HINT_KEY, "give up");
             }
             add("Ctrl-]", "or F12 leaves");
             add("PgUp", "scrolls");

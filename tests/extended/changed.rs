@@ -46,6 +46,7 @@ const TOUCHES: &[(&str, &[&str])] = &[
     ("src/pg/conversation", &["test/e2e::exam"]),
     ("src/relay/tap", &["test/e2e::exam"]),
     ("assets/exam", &["-the-shop-"]),
+    ("src/homework", &["test/e2e::pty::homework"]),
     ("src/ui", &["test/e2e::pty"]),
     ("src/keys", &["test/e2e::pty"]),
     ("src/scenario", &["lesson/docker-18/", "test/e2e::cases"]),

@@ -413,3 +413,47 @@ fn the_shop_takes_only_hosts_of_the_lab_and_values_that_libpq_knows() {
         assert!(answer.contains(text), "{conninfo}: {answer}");
     }
 }
+
+/// Two commits get no answer: one after the server has made it, and one that the server never received.
+#[test]
+fn released_fields_keep_their_values_on_a_fixed_conversation() {
+    let node = "p".parse().unwrap();
+    let mut evidence = Evidence::default();
+    evidence.start_fault(0, &node, 5_000);
+    let insert = ">QINSERT INTO t VALUES (1)";
+    let conversations =
+        [format!("{insert}|{WROTE}|{COMMITS}"), insert.to_owned(), format!(">QBEGIN|<CBEGIN|<ZT|{insert}")];
+    for (connection, messages) in (0..).zip(conversations) {
+        for event in follow(&messages, 100).into_iter().chain([WireEvent::Closed]) {
+            evidence.record_wire_event(100, connection, &node, event);
+        }
+    }
+    evidence.record_cluster_writable(1_000, &node, Takeover::None);
+    evidence.record_wire_event(1_200, 9, &node, commit_of("other", "u", true));
+
+    let mut report = evidence.verdict(Trial::Restart, 9_000, 5_000, None).unwrap();
+    let inserted = RowChanges {
+        statement: "7/1".to_owned(),
+        table: "t".to_owned(),
+        operation: Operation::Insert,
+        old: Vec::new(),
+        new: vec!["(1)".to_owned()],
+        generated: vec![false],
+        columns: vec!["n".to_owned()],
+        epoch_seconds: NOW,
+    };
+    evidence.finish_trial().evaluate(&[inserted], false, &mut report);
+    let report = serde_json::json!(report);
+    // `unanswered_commits` is what c484044b called `unknown_commits`.
+    for (field, value) in [
+        ("outage_ms", 1_000),
+        ("recovered_ms", 200),
+        ("unanswered_commits", 2),
+        ("unknown_commits", 1),
+        ("sent_again", 0),
+        ("duplicated_commits", 0),
+        ("hanging_connections", 0),
+    ] {
+        assert_eq!(report[field], value, "{field} in {report}");
+    }
+}

@@ -1,10 +1,8 @@
-//! `replab grade`: finds the hand-ins in folders, replays them, and prints or writes the results. Needs no engine and no PostgreSQL.
+//! `replab grade`: replays the hand-ins, and prints or writes the results. Needs no engine and no PostgreSQL.
 
-use std::collections::BTreeSet;
 use std::fs;
-use std::io::{self, Read as _};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -12,20 +10,19 @@ use std::time::{Duration, Instant};
 use color_eyre::eyre::{Result, WrapErr, bail};
 
 use crate::app::print::{print, print_json};
-use crate::app::recorder::EXTENSION;
 use crate::cli::{GlobalOptions, GradeArgs, GradesFormat, UsageError, exit};
 use crate::homework::{GradedFile, Grades, MAX_FILE_BYTES, ReplayedHandIn, SkippedFile, TeacherLesson, replay_hand_in};
 use crate::report::grades::{render_csv, render_html, render_text};
-use crate::scenario::{SHIPPED, regular_file};
+use crate::scenario::SHIPPED;
+use files::{FoundFile, find_files, skip};
+
+mod files;
+mod zip_file;
 
 /// Each thread has one file in memory.
 const MAX_THREADS: usize = 4;
 /// A hand-in of an hour takes a few seconds. This ends the replay of a file whose messages are slow by design.
 const REPLAY_TIMEOUT: Duration = Duration::from_mins(1);
-const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
-/// What operating systems add to folders and archives.
-const METADATA_NAMES: [&str; 5] = ["__MACOSX", ".DS_Store", "Thumbs.db", "desktop.ini", ".git"];
-const ARCHIVE_EXTENSIONS: [&str; 8] = ["zip", "tar", "gz", "tgz", "bz2", "xz", "7z", "rar"];
 
 /// Grades the hand-ins. Flags and skipped files don't change the exit code.
 pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
@@ -34,9 +31,9 @@ pub fn run(common: &GlobalOptions, args: &GradeArgs) -> Result<u8> {
         names.extend(common.open_course()?.lessons.into_iter().map(|lesson| lesson.source));
     }
     let lessons = Lessons::load(&names)?;
-    let (paths, mut skipped) = find_files(&args.folders)?;
+    let (found, mut skipped) = find_files(&args.folders)?;
     let mut files = Vec::new();
-    for result in grade_files(&paths, &lessons) {
+    for result in grade_files(&found, &lessons) {
         match result {
             Ok(file) => files.push(file),
             Err(file) => skipped.push(file),
@@ -108,51 +105,16 @@ impl Lessons {
     }
 }
 
-fn skip(path: &Path, needs_attention: bool, why: impl Into<String>) -> SkippedFile {
-    SkippedFile { file: path.display().to_string(), why: why.into(), needs_attention }
-}
-
-/// The files in these folders and below, and what can't be searched. Links to folders aren't followed: they may loop, or lead anywhere.
-fn find_files(folders: &[PathBuf]) -> Result<(Vec<PathBuf>, Vec<SkippedFile>), UsageError> {
-    let (mut files, mut skipped, mut pending) = (BTreeSet::new(), Vec::new(), Vec::new());
-    for path in folders {
-        let found = fs::metadata(path).map_err(|why| UsageError(format!("can't read {}: {why}", path.display())))?;
-        if found.is_dir() {
-            pending.push(path.clone());
-        } else {
-            files.insert(path.clone());
-        }
-    }
-    while let Some(folder) = pending.pop() {
-        let entries = fs::read_dir(&folder).and_then(Iterator::collect::<io::Result<Vec<_>>>).unwrap_or_else(|why| {
-            skipped.push(skip(&folder, true, format!("can't be read: {why}")));
-            Vec::new()
-        });
-        for entry in entries {
-            let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
-            if METADATA_NAMES.contains(&name.as_str()) || name.starts_with("._") {
-                continue;
-            }
-            if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                pending.push(path);
-            } else if path.is_dir() {
-                skipped.push(skip(&path, true, "a link to a folder: name it on the command line to include it"));
-            } else {
-                files.insert(path);
-            }
-        }
-    }
-    Ok((files.into_iter().collect(), skipped))
-}
-
-fn grade_files(paths: &[PathBuf], lessons: &Lessons) -> Vec<Result<GradedFile, SkippedFile>> {
+fn grade_files(files: &[FoundFile], lessons: &Lessons) -> Vec<Result<GradedFile, SkippedFile>> {
     let next = AtomicUsize::new(0);
     let work = || {
         let mut results = Vec::new();
-        while let Some(path) = paths.get(next.fetch_add(1, Ordering::Relaxed)) {
+        while let Some(file) = files.get(next.fetch_add(1, Ordering::Relaxed)) {
             // Forged messages may contradict what the model relies on.
-            let result = catch_unwind(AssertUnwindSafe(|| grade_file(path, lessons)));
-            results.push(result.unwrap_or_else(|_| Err(skip(path, true, "damaged: its messages can't be replayed"))));
+            let result = catch_unwind(AssertUnwindSafe(|| grade_file(file, lessons)));
+            results.push(
+                result.unwrap_or_else(|_| Err(skip(&file.path, true, "damaged: its messages can't be replayed"))),
+            );
         }
         results
     };
@@ -167,39 +129,14 @@ fn grade_files(paths: &[PathBuf], lessons: &Lessons) -> Vec<Result<GradedFile, S
 }
 
 /// Hand-ins are recognised by their content, because course platforms rename files.
-fn grade_file(path: &Path, lessons: &Lessons) -> Result<GradedFile, SkippedFile> {
-    let bytes = read_start_or_recording(path).map_err(|why| skip(path, true, format!("can't be read: {why}")))?;
+fn grade_file(file: &FoundFile, lessons: &Lessons) -> Result<GradedFile, SkippedFile> {
+    let path = &file.path;
+    let bytes = file.read_start_or_recording().map_err(|why| skip(path, true, format!("can't be read: {why}")))?;
     let started = Instant::now();
     let replayed = replay_hand_in(&bytes, || started.elapsed() > REPLAY_TIMEOUT);
-    let mut played = replayed.ok_or_else(|| describe_other_file(path, &bytes))?.map_err(|why| skip(path, true, why))?;
+    let mut played = replayed.ok_or_else(|| file.describe_other_file(&bytes))?.map_err(|why| skip(path, true, why))?;
     if bytes.len() as u64 == MAX_FILE_BYTES {
         played.damage = Some(format!("it is larger than {} MB", MAX_FILE_BYTES >> 20));
     }
     Ok(GradedFile::new(path.display().to_string(), &played, lessons.find(&played)))
-}
-
-fn read_start_or_recording(path: &Path) -> io::Result<Vec<u8>> {
-    let (mut file, mut bytes) = (regular_file::open(path)?, Vec::new());
-    let size = file.metadata()?.len().min(MAX_FILE_BYTES);
-    file.by_ref().take(64).read_to_end(&mut bytes)?;
-    if bytes.starts_with(GZIP_MAGIC) {
-        bytes.reserve_exact(size as usize);
-        file.take(MAX_FILE_BYTES - bytes.len() as u64).read_to_end(&mut bytes)?;
-    }
-    Ok(bytes)
-}
-
-fn describe_other_file(path: &Path, start: &[u8]) -> SkippedFile {
-    let extension = path.extension().map(|end| end.to_string_lossy().to_lowercase()).unwrap_or_default();
-    let is_zip = start.starts_with(b"PK\x03\x04") && (extension.is_empty() || extension == EXTENSION);
-    if start.starts_with(b"{\"replab_recording\"") {
-        skip(path, true, "a recording that was decompressed: ask for the file as replab wrote it")
-    } else if is_zip || ARCHIVE_EXTENSIONS.contains(&extension.as_str()) {
-        skip(path, true, "an archive: unpack it, and grade again")
-    } else if extension == EXTENSION || start.starts_with(GZIP_MAGIC) {
-        let what = if start.is_empty() { "it is empty" } else { "it doesn't begin like a hand-in" };
-        skip(path, true, format!("damaged: {what}; ask for the file again"))
-    } else {
-        skip(path, false, "not a hand-in")
-    }
 }

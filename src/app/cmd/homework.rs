@@ -13,14 +13,19 @@ use crate::app::print::{print, print_message};
 use crate::app::{files, open_lab_then_start_screen};
 use crate::cli::{GlobalOptions, HandInArgs, StudentCopyArgs, UsageError, exit};
 use crate::homework::replay_hand_in;
+use crate::model::basics::text::count_with_noun;
 use crate::model::escape_control_chars;
 use crate::model::lessons::script::HandIn;
 use crate::report::learner::LearnerReport;
 use crate::scenario::{self, Consent, Edition, StudentCopy};
 
 /// Writes a lesson without its solutions and notes.
-pub fn write_student_copy(common: &GlobalOptions, StudentCopyArgs { lesson, out }: &StudentCopyArgs) -> Result<u8> {
-    let (copy, name) = (StudentCopy::load(lesson)?, out.display().to_string());
+pub fn write_student_copy(
+    common: &GlobalOptions,
+    StudentCopyArgs { lesson, out, hints }: &StudentCopyArgs,
+) -> Result<u8> {
+    let copy = StudentCopy::load(lesson, *hints)?;
+    let name = out.display().to_string();
     if let Err(diagnostics) = scenario::parse_with(&name, &copy.text, Edition::default(), Consent::Given) {
         let why = diagnostics.shown.first().map_or("", |first| first.message.as_str());
         bail!(UsageError(format!(
@@ -34,9 +39,14 @@ pub fn write_student_copy(common: &GlobalOptions, StudentCopyArgs { lesson, out 
     if !common.quiet {
         let consent = if scenario::parse(&name, &copy.text).is_ok() { "" } else { " --allow-shell" };
         let (name, fingerprint) = (escape_control_chars(&name), &copy.fingerprint);
+        let left_out = match copy.solution_hints {
+            0 => String::new(),
+            count => format!("It also lacks {} that had the solution.\n", count_with_noun(count as u64, "hint")),
+        };
         print(&format!(
             "Wrote {name} (fingerprint {fingerprint}), without solutions, notes and comments.\n\
-             It still has the hints, the right answers and the steps that prepare each task.\n\
+             {left_out}\
+             It has the goals and the steps that prepare each task. The right answers are encoded, not encrypted.\n\
              Students run: replab play FILE{consent} --hand-in OUT.replab --name \"Their Name\"\n"
         ))?;
     }
@@ -69,7 +79,7 @@ pub async fn play(common: &GlobalOptions, lesson: &str, solution: u32, mode: &Ru
     if common.record.is_some() {
         bail!(UsageError("a hand-in is a recording itself: omit --record".to_owned()));
     }
-    let hand_in = HandIn { name, fingerprint: StudentCopy::load(lesson)?.fingerprint };
+    let hand_in = HandIn { name, fingerprint: StudentCopy::load(lesson, None)?.fingerprint };
     for script in spec.by_version.values_mut().chain(&mut spec.script) {
         script.hand_in = Some(hand_in.clone());
     }

@@ -257,6 +257,8 @@ pub enum Playback {
     /// Answer the question; choices count from 0.
     Answer(usize),
     Hint,
+    /// Continue after a task that has no solution to show, without its points.
+    GiveUp,
     /// Go to this chapter, counted from 0: the cluster is rebuilt and brought to that state.
     Jump(usize),
     /// Go to this step, counted from 0, likewise.

@@ -111,6 +111,7 @@ impl<'a> LessonRunner<'a> {
             StepKind::Do(commands) if done < commands.len() => self.run_commands(&commands[done..=done]),
             StepKind::Together(commands) if done == 0 => self.run_commands(&commands),
             StepKind::Do(_) | StepKind::Together(_) => self.on_action_succeeded(String::new()),
+            StepKind::Expect { .. } if self.script().has_given_up => self.finish_step(true, "not checked".to_owned()),
             StepKind::Sql(query) => self.poll_query_step(&query),
             StepKind::Wait { condition, within_ms } => self.poll_check_step(condition, within_ms, 0),
             StepKind::Expect { condition, within_ms, during_ms } => {
@@ -172,9 +173,12 @@ impl<'a> LessonRunner<'a> {
         self.end_lesson_early()
     }
 
-    /// Ends the lesson: its next texts would be wrong.
+    /// Ends the lesson: its next texts would be wrong. A learner who has given up a task knows that, and gets the remaining questions.
     fn end_lesson_early(&mut self) -> bool {
         let script = self.script_mut();
+        if script.has_given_up {
+            return true;
+        }
         let steps = script.steps.len();
         (script.at, script.jump) = (steps, None);
         if let Some(step) = script.fatal_step_index().map(|at| at + 1) {

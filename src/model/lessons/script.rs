@@ -161,6 +161,9 @@ pub struct Script {
     #[serde(default)]
     #[serde(rename = "shows_way")]
     pub showing_solution: bool,
+    /// Whether the learner has given up a task since the cluster was last rebuilt. Later steps may then fail, and are passed over.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_given_up: bool,
     /// Whether a jump has passed over steps since the beginning.
     #[serde(default)]
     pub skipped: bool,

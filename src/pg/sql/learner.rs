@@ -20,9 +20,10 @@ END $$;
 DO $$
 DECLARE
     original record;
+    invocation text;
 BEGIN
     FOR original IN
-        SELECT oid, proname, (
+        SELECT oid, proname, prorettype, (
             SELECT string_agg(CASE WHEN proargnames[n] = 'plugin' THEN 'replab.known_plugin($' || n || ')'
                                    WHEN provariadic <> 0 AND n = pronargs THEN 'VARIADIC $' || n
                                    ELSE '$' || n END, ', ' ORDER BY n)
@@ -37,9 +38,12 @@ BEGIN
             'pg_logical_slot_peek_binary_changes', 'pg_replication_origin_advance', 'pg_replication_origin_progress',
             'pg_stat_reset', 'pg_stat_reset_shared', 'pg_stat_reset_replication_slot', 'pg_stat_reset_subscription_stats')
     LOOP
-        EXECUTE format('CREATE FUNCTION replab.%I(%s) RETURNS %s LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS %L',
+        invocation := format('pg_catalog.%I(%s)', original.proname, original.arguments);
+        EXECUTE format('CREATE FUNCTION replab.%I(%s) RETURNS %s SECURITY DEFINER SET search_path = pg_catalog, pg_temp %s',
                        original.proname, pg_get_function_arguments(original.oid), pg_get_function_result(original.oid),
-                       format('SELECT * FROM pg_catalog.%I(%s)', original.proname, original.arguments));
+                       -- In SQL a function without a result would return NULL.
+                       CASE WHEN original.prorettype = 'void'::regtype THEN format('LANGUAGE plpgsql AS %L', 'BEGIN PERFORM ' || invocation || '; END')
+                            ELSE format('LANGUAGE sql AS %L', 'SELECT * FROM ' || invocation) END);
     END LOOP;
 END $$;
 ";

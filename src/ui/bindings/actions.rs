@@ -174,6 +174,10 @@ pub fn show_next_hint(model: Model, view: &mut View) -> KeyResult<Option<Intent>
             view.scroll.remove(&Panel::Lesson);
             Ok(Some(Intent::Play(Playback::Hint)))
         }
+        _ if script.can_give_up() => {
+            view.windows.push(Box::new(ConfirmWindow { question: Confirmation::GiveUp, choice: 1 }));
+            Ok(None)
+        }
         Some(0) | None => Err("the lesson has no hint for this step".to_owned()),
         Some(_) => Err("that was the last hint of this step".to_owned()),
     }

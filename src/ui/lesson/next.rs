@@ -119,13 +119,21 @@ fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Li
 }
 
 fn open_goal_line(script: &Script, width: usize, theme: &Theme) -> Line<'static> {
-    let solution = if script.can_show_solution() { "   H: a solution" } else { "" };
+    let help = if script.has_hints_left() {
+        "   H: a hint"
+    } else if script.can_show_solution() {
+        "   H: a solution"
+    } else if script.can_give_up() {
+        "   H: give up"
+    } else {
+        ""
+    };
     let text = match script.current_step() {
         _ if width < 60 => "",
         Some(step) if step.shell_only => " until the goal is reached, by shell and SQL",
         _ => " until the goal is reached   : types a command",
     };
-    prompt_line("Your turn", text, if script.has_hints_left() { "   H: a hint" } else { solution }, theme)
+    prompt_line("Your turn", text, help, theme)
 }
 
 fn continue_prompt_line(script: &Script, model: Model, width: usize, theme: &Theme) -> Line<'static> {

@@ -7,6 +7,7 @@ use ratatui::text::Line;
 use crate::keys::{Intent, Key, QuitMode};
 use crate::model::commands::Command;
 use crate::model::commands::admit::{check_admission, confirmation_warning};
+use crate::model::lab::messages::Playback;
 use crate::model::lessons::script::Script;
 use crate::model::{LabStage, Model};
 use crate::ui::prose;
@@ -16,6 +17,7 @@ use crate::ui::windows::cursor::wrapped_index;
 
 /// Bytes of WAL. A dying primary may send one standby a heartbeat (200) or a commit more: the journal says so, but no question is asked.
 const NEGLIGIBLE_WAL_BYTES: u64 = 4_096;
+const GIVE_UP_WARNING: &str = "There are no more hints. If you give up, the lesson continues, and this task can earn no points, even in a later attempt.";
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Confirmation {
@@ -27,6 +29,8 @@ pub enum Confirmation {
     Quit,
     /// Whether to leave the lesson for this one before its end.
     Next(String),
+    /// Whether to give up the open task.
+    GiveUp,
 }
 
 #[derive(Debug)]
@@ -47,10 +51,15 @@ impl ConfirmWindow {
         self.question == Confirmation::Quit || "yn".contains(letter)
     }
 
+    /// Whether a letter only selects its answer: the question may have come from a word that was typed for the shell.
+    fn needs_enter(&self) -> bool {
+        matches!(self.question, Confirmation::Unasked(_) | Confirmation::GiveUp)
+    }
+
     /// The letter and the words of each answer.
     fn answer_keys_and_labels(&self, model: Model) -> Vec<(char, &'static str)> {
         match self.question {
-            Confirmation::Run(_) | Confirmation::Unasked(_) | Confirmation::Next(_) => {
+            Confirmation::Run(_) | Confirmation::Unasked(_) | Confirmation::Next(_) | Confirmation::GiveUp => {
                 vec![('y', "yes, do it"), ('n', "no")]
             }
             Confirmation::Quit if model.shared.stage == LabStage::Live => vec![
@@ -71,6 +80,7 @@ impl ConfirmWindow {
                 Some(Intent::Command(command.clone()))
             }
             (Confirmation::Next(next), 'y') => Some(Intent::Quit(QuitMode::Next(next.clone()))),
+            (Confirmation::GiveUp, 'y') => Some(Intent::Play(Playback::GiveUp)),
             (Confirmation::Quit, 'd') => Some(Intent::Quit(QuitMode::Destroy)),
             (Confirmation::Quit, 'k') => Some(Intent::Quit(QuitMode::Keep)),
             (Confirmation::Quit, 'b') => Some(Intent::Quit(QuitMode::Start)),
@@ -90,12 +100,14 @@ impl Window for ConfirmWindow {
             Confirmation::Run(command) => (format!("{command}?"), confirmation_warning(model, command)),
             Confirmation::Unasked(command) => (format!("{command}?"), describe_unasked(model, command)),
             Confirmation::Next(next) => (format!("Lesson {next} now?"), "This lesson isn't over. Its lab is removed.".to_owned()),
+            Confirmation::GiveUp => ("Give up this task?".to_owned(), GIVE_UP_WARNING.to_owned()),
             Confirmation::Quit if model.shared.stage != LabStage::Live => ("Quit?".to_owned(), "The lab is not up. Everything created so far is removed.".to_owned()),
             Confirmation::Quit => ("Quit?".to_owned(), "What should happen to the servers? Kept servers continue to run without replab. Their links become direct. The last lines say how to connect to them and how to remove them.".to_owned()),
         };
-        let foot = match self.question {
-            Confirmation::Unasked(_) => "y selects   Enter confirms   Esc cancels",
-            _ => "↑↓ select   Enter confirms   Esc cancels",
+        let foot = if self.needs_enter() {
+            "y selects   Enter confirms   Esc cancels"
+        } else {
+            "↑↓ select   Enter confirms   Esc cancels"
         };
         let lines = prose::wrap(&text, Style::new(), 60.min(usize::from(buf.area.width).saturating_sub(6)));
         let choices = self.answer_keys_and_labels(model);
@@ -110,10 +122,10 @@ impl Window for ConfirmWindow {
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
         let choices = self.answer_keys_and_labels(model);
-        let is_unasked = matches!(self.question, Confirmation::Unasked(_));
+        let needs_enter = self.needs_enter();
         match key {
-            Key::Char(answer @ ('y' | 'n')) if is_unasked => self.choice = usize::from(answer == 'n'),
-            Key::Char(other) if is_unasked => {
+            Key::Char(answer @ ('y' | 'n')) if needs_enter => self.choice = usize::from(answer == 'n'),
+            Key::Char(other) if needs_enter => {
                 view.catch_typing(format!("…{other}"));
                 return WindowOutcome::Close(None);
             }

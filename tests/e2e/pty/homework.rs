@@ -52,7 +52,7 @@ fn finish(env: &TestEnv, mut terminal: Terminal, closing_line: &str) {
         terminal.keys(" ");
         terminal.until("the next text", |s| (s.contains("Finished:") || page(s) > page(&before)).then_some(()));
     }
-    terminal.until_text(&format!("✔ Finished: {closing_line}"));
+    terminal.until_text(&format!("Finished: {closing_line}"));
     leave(env, &mut terminal);
     terminal.until_text("replab: wrote ");
 }
@@ -78,7 +78,9 @@ fn five_hand_ins_from_a_new_lesson_to_the_table() {
     answer(&mut ben, "1");
     open_task(&mut ben, 2);
     ben.keys("H");
-    ben.until_text("that was the last hint");
+    ben.until_text("Give up this task?");
+    ben.keys("\r");
+    ben.until_no("Give up this task?");
     ben.command("start s1");
     finish(&env, ben, "1 of 1 tasks solved by you, 2 hints, 0 of 1 questions right");
 
@@ -142,4 +144,30 @@ fn a_hand_in_is_written_however_the_lab_ends_and_is_never_overwritten() {
     );
     assert_ne!(failed.exit(), 0);
     assert!(!out.exists(), "{}", failed.text());
+}
+
+#[test]
+#[ignore = "long: the extended suite runs it"]
+fn a_student_gives_up_and_hands_in_no_home_directory() {
+    let Some(env) = TestEnv::on(Backend::Process) else { return };
+    teacher(&env, "new hw.toml");
+    teacher(&env, "student-copy hw.toml copy.toml --hints 0");
+    let [home, lesson, out] = ["", "copy.toml", "fay.replab"].map(|name| env.path().join(name).display().to_string());
+    let mut fay =
+        Terminal::start_in(&env, &[("HOME", &home)], &["play", &lesson, "--hand-in", &out, "--name", "Fay"], SMALL);
+    answer(&mut fay, "2");
+    fay.keys(" ");
+    fay.until_text("H: give up");
+    fay.command("sql p SHOW data_directory");
+    fay.until_text("p answers");
+    fay.keys("H");
+    fay.until_text("Give up this task?");
+    fay.keys("y");
+    fay.keys("\r");
+    finish(&env, fay, "0 of 1 tasks solved by you, 1 of 1 questions right");
+
+    let table = teacher(&env, "grade fay.replab --lesson hw.toml");
+    assert!(table.contains("1/2 (1 task given up)") && table.contains(" 0 flagged"), "{table}");
+    let text = std::io::read_to_string(flate2::read::MultiGzDecoder::new(fs::File::open(&out).unwrap())).unwrap();
+    assert!(text.contains("~/copy.toml") && text.contains("~/state/") && !text.contains(home.trim_end_matches('/')));
 }

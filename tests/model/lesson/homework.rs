@@ -45,7 +45,7 @@ say = "Done"
 "#;
 
 fn copy_of(text: &str) -> StudentCopy {
-    StudentCopy::of_text("test", text).unwrap_or_else(|why| panic!("{why}"))
+    StudentCopy::of_text("test", text, None).unwrap_or_else(|why| panic!("{why}"))
 }
 
 impl Lab {
@@ -224,9 +224,10 @@ fn every_shipped_exercise_has_a_copy_with_the_same_steps() {
         let original = scenario::parse_with(name, text, Edition::default(), Consent::Given).unwrap();
         let shared = |steps: Vec<Step>| -> Vec<Step> {
             let kept = steps.into_iter().filter(|step| !step.is_solution && step.revealed_question_index().is_none());
-            kept.map(|step| Step { note: None, ..step }).collect()
+            kept.map(|step| Step { note: None, hints: Vec::new(), ..step }).collect()
         };
         assert!(copy.script.steps.iter().all(|step| !step.is_solution && step.note.is_none()), "{name}");
+        assert!(!copy.script.limits_learner_sql && copy_of(text).solution_hints > 0, "{name}");
         assert_eq!(shared(copy.script.steps), shared(original.script.steps), "{name}");
         assert_eq!((copy.topology, copy.writer), (original.topology, original.writer), "{name}");
     }
@@ -252,4 +253,88 @@ fn in_a_copy_hints_end_and_jumps_stop_at_open_work() {
     lab.jump(Playback::Jump(2));
     assert!(lab.script().has_open_task(), "the rebuilt cluster needs the task's work again");
     assert_eq!(lab.learner().points, 5);
+}
+
+fn hints_of_task(text: &str) -> Vec<String> {
+    let steps = scenario::parse_with("copy", text, Edition::default(), Consent::Given).unwrap().script.steps;
+    steps.into_iter().find(|step| step.kind_name() == "goal").unwrap().hints
+}
+
+#[test]
+fn a_copy_has_no_hint_that_is_the_solution_and_no_more_than_asked_for() {
+    for (last_hint, is_kept) in [
+        ("Type `clients  ${secret}`.", false),
+        ("Use `clients`.", true),
+        ("`stop s1`", false),
+        ("`sql p TABLE t`", true),
+    ] {
+        let alone = "[[step]]\nhint = 'first'\n[[step]]\nchapter = \"Task\"";
+        let lesson = LESSON.replace("strong", last_hint).replace("[[step]]\nchapter = \"Task\"", alone);
+        let copy = copy_of(&lesson);
+        assert_eq!(
+            (hints_of_task(&copy.text).len(), copy.solution_hints),
+            (2 + usize::from(is_kept), usize::from(!is_kept))
+        );
+        assert!(!copy.text.contains("secret"), "{}", copy.text);
+        for most in [0, 1] {
+            let limited = StudentCopy::of_text("test", &lesson, Some(most)).unwrap();
+            assert_eq!(hints_of_task(&limited.text), ["first"][..most]);
+            assert_eq!(limited.fingerprint, copy.fingerprint);
+        }
+    }
+}
+
+#[test]
+fn a_copy_does_not_show_its_answers() {
+    let copy = copy_of(&LESSON.replace("So.", "Because of ${node}.")).text;
+    assert!(!copy.contains("\nanswer") && !copy.contains("Because"), "{copy}");
+    let script = scenario::parse("copy", &copy).unwrap().script;
+    let question = script.question_at_step(0).unwrap();
+    assert_eq!((question.answer, question.why.as_str()), (1, "Because of s1."));
+
+    let headless = Lab::of_file(&copy, false);
+    for (extension, format) in EXTENSIONS {
+        let text = format.render(&Report::from_lab(&headless.model), &headless.model);
+        assert!(!text.contains("answer is") && !text.contains("Because"), "{extension}");
+    }
+    let edited = copy.replace("encoded_answer = \"", "encoded_answer = \"!");
+    assert!(scenario::parse("copy", &edited).unwrap_err().to_string().contains("get the student's copy again"));
+}
+
+#[test]
+fn the_teachers_run_gives_the_learner_the_rights_of_the_copy() {
+    let goal_with_sql = "goal = { sql = 'SELECT 1', on = 'p', value = 1 }";
+    for solution in ["clients ${secret}", "sql p SELECT 1", "shell s1 pg_ctl promote"] {
+        for goal in ["goal = \"state(s1) = frozen\"", goal_with_sql] {
+            let lesson = LESSON.replace("clients ${secret}", solution).replace("goal = \"state(s1) = frozen\"", goal);
+            let consent = if solution.starts_with("shell") { Consent::Given } else { Consent::Withheld };
+            let teacher = scenario::parse_with("t", &lesson, Edition::default(), consent).unwrap();
+            let student = scenario::parse("s", &copy_of(&lesson).text).unwrap();
+            let has_sql = goal == goal_with_sql || solution.starts_with("sql");
+            assert_eq!(
+                [teacher.script.limits_learner_sql, student.script.limits_learner_sql],
+                [has_sql; 2],
+                "{lesson}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_task_can_be_given_up_for_the_questions_after_it() {
+    let later = "[[step]]\nwait = 'state(s1) = frozen'\nwithin = '5s'\n\
+                 [[step]]\nask = 'Later?'\nchoices = ['yes', 'no']\nanswer = 1\nwhy = 'So.'\n";
+    let mut lab = Lab::of_file(&copy_of(&format!("{LESSON}{later}")).text, true);
+    lab.keys(&[Playback::Answer(1), Playback::Next, Playback::GiveUp]);
+    assert!(lab.script().has_open_task(), "the hints come first");
+    lab.keys(&[Playback::Hint, Playback::Hint, Playback::GiveUp, Playback::Next]);
+    lab.wait(20_000);
+    assert!(lab.script().is_awaiting_answer(), "the step that needs the goal is passed over: {:?}", lab.details());
+    lab.keys(&[Playback::Answer(0), Playback::Next]);
+    let learner = lab.learner();
+    assert_eq!((learner.points, learner.finished, learner.tasks[0].given_up), (3, true, true));
+
+    lab.jump(Playback::Jump(1));
+    lab.frozen("s1");
+    assert_eq!((lab.learner().points, lab.learner().tasks[0].solved_by), (3, None), "the later texts explain the task");
 }

@@ -61,6 +61,7 @@ impl LessonRunner<'_> {
             Playback::Back => self.go_to_previous_text(),
             Playback::Answer(choice) => self.answer_question(choice),
             Playback::Hint => self.show_next_hint(),
+            Playback::GiveUp => self.give_up_task(),
             Playback::Jump(chapter) => self.jump_to_chapter(chapter),
             Playback::Step(at) => self.jump_unless_blocked(at.min(self.script().steps.len().saturating_sub(1))),
             Playback::Restart => self.restart(),
@@ -163,6 +164,7 @@ impl LessonRunner<'_> {
         script.last_error = None;
         (script.interfering_command, script.deviating_command, script.showing_solution) = (None, None, false);
         script.learner_acted = false;
+        script.has_given_up = false;
         let name = match script.steps.get(target_step).and_then(|step| step.chapter.as_ref()) {
             _ if target_step == 0 => "the beginning".to_owned(),
             Some(chapter) => format!("\"{chapter}\""),
@@ -177,7 +179,10 @@ impl LessonRunner<'_> {
     /// stands. Returns whether it is rebuilt.
     pub(super) fn rebuild_if_learner_acted(&mut self, why: &str) -> bool {
         let script = self.script();
-        if !(script.by_effect && script.learner_acted && script.is_interactive()) || script.showing_solution {
+        if !(script.by_effect && script.learner_acted && script.is_interactive())
+            || script.showing_solution
+            || script.has_given_up
+        {
             return false;
         }
         // The learner has already left this action to the lab.

@@ -28,7 +28,9 @@ impl LessonRunner<'_> {
                 FeedbackSource::Text(text) if entry.when == [broken.clone()] => Some(text.clone()),
                 FeedbackSource::Text(_) | FeedbackSource::Query(_) => None,
             });
-            self.record_mistake(MistakeKind::Forbidden(explanation.unwrap_or_else(|| why.clone())));
+            if !self.script().has_given_up {
+                self.record_mistake(MistakeKind::Forbidden(explanation.unwrap_or_else(|| why.clone())));
+            }
             return self.fail_step_and_end_lesson(why);
         }
         self.script_mut().goal.dead_end = self.loss_since_task_began().map(str::to_owned);
@@ -88,6 +90,14 @@ impl LessonRunner<'_> {
                 "the new primary may lack acknowledged writes (`verify` counts them), and they can't be recovered from here",
             ),
             _ => None,
+        }
+    }
+
+    /// Continues after the open task without its goal.
+    pub(super) fn give_up_task(&mut self) {
+        if self.script().can_give_up() {
+            self.script_mut().record_given_up();
+            self.finish_step(false, "given up. The next texts may not match your cluster".to_owned());
         }
     }
 

@@ -109,7 +109,8 @@ impl LessonRunner<'_> {
     /// A check or an action failed. If the learner has deviated from the lesson, it is suspended instead of ending.
     /// Returns whether it does.
     pub(super) fn suspend_if_learner_deviated(&mut self) -> bool {
-        let is_learners = self.script().is_interactive() && !self.is_step_in_shown_solution();
+        let is_learners =
+            self.script().is_interactive() && !self.is_step_in_shown_solution() && !self.script().has_given_up;
         let Some(command) = self.script().deviating_command.clone().filter(|_| is_learners) else { return false };
         if self.script().condition_broken_at.is_none() {
             let text = "was not part of the lesson. The lesson is paused: Space resets the cluster and resumes it.";

@@ -46,6 +46,9 @@ pub struct StepRecord {
     pub solved_by: Option<Solver>,
     /// Whether the lab ran its solution, or a jump passed the question, before the learner had a result.
     pub is_given_away: bool,
+    /// Whether the learner gave up before reaching the goal. The texts after a task explain it, so a later solution doesn't count.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_given_up: bool,
 }
 
 /// A command of the learner.
@@ -116,8 +119,16 @@ impl Script {
         let is_learners = self.is_interactive() && !self.showing_solution;
         self.update_record(self.at, |record| {
             let solver = if is_learners && !record.is_given_away { Solver::Learner } else { Solver::Lab };
-            record.solved_by = record.solved_by.or(Some(solver));
+            if !record.is_given_up {
+                record.solved_by = record.solved_by.or(Some(solver));
+            }
         });
+    }
+
+    /// Records that the learner gives up the current task. A goal that was reached in an earlier attempt keeps its points.
+    pub(in crate::model) fn record_given_up(&mut self) {
+        self.has_given_up = true;
+        self.update_record(self.at, |record| record.is_given_up = record.solved_by.is_none());
     }
 
     /// Begins and ends attempts, and notes the lesson's end. Called whenever the lesson has to wait.

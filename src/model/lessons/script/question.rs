@@ -56,8 +56,16 @@ impl Script {
         Some(*self.answers.get(&step)? == self.question_at_step(step)?.answer)
     }
 
+    /// Whether the right answer to the question of a step must not be printed: a student's copy has passed it without an answer.
+    pub fn hides_answer(&self, step: usize) -> bool {
+        self.is_student_copy && !self.answers.contains_key(&step)
+    }
+
     /// The right answer to the question of a step, and whether the user's was right.
     pub(in crate::model) fn revealed(&self, step: usize) -> String {
+        if self.hides_answer(step) {
+            return "A student's copy shows the answer only after your own.".to_owned();
+        }
         let feedback = match self.is_answered_correctly(step) {
             Some(true) => "Right. ",
             Some(false) => "Not quite. ",

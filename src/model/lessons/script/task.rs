@@ -46,6 +46,11 @@ impl Script {
             && self.current_step().is_some_and(|step| self.hints >= step.hints.len())
     }
 
+    /// Whether the learner can give up the open task: it has no further hint, and no solution to show.
+    pub fn can_give_up(&self) -> bool {
+        self.is_interactive() && self.has_open_task() && !self.has_hints_left() && self.first_solution_step().is_none()
+    }
+
     /// The first journal entry that a learner may see. A task may hide what prepared it, until its goal is reached.
     pub fn first_visible_journal_entry(&self) -> usize {
         let open = |task: &usize| (self.first_setup_step(*task)..=self.goal_step_of_task(*task)).contains(&self.at);

@@ -73,7 +73,10 @@ fn a_platforms_export_is_graded_and_its_problems_are_named() {
     let whole = played("Cut", 4, 1);
     let desk = Desk::new(&[
         ("Zoë Müller_1234_assignsubmission_file_/my hw.replab", played("Zo\u{eb} M\u{fc}ller", 1, 0)),
-        ("mullerzoe_LATE_77_901_hw-1.replab.txt", played("zoe\u{308}  mu\u{308}ller", 2, 1)),
+        (
+            "Zoe\u{308} Mu\u{308}ller_1234_assignsubmission_file_hw-1.replab.txt",
+            played("zoe\u{308}  mu\u{308}ller", 2, 1),
+        ),
         ("Classroom/Week 1/Émile - hw(1)", played("Émile", 3, 0)),
         ("cut.replab", whole[..whole.len() - 70].to_vec()),
         ("twin-a.replab", played("Twin A", 5, 0)),
@@ -113,8 +116,8 @@ fn the_attempt_that_counts_follows_the_rule() {
 fn results_come_from_the_teachers_lesson() {
     let copy = copy_of(LESSON).text;
     let edited = |from: &str, to: &str, choice| {
-        assert!(copy.contains(from), "{copy}");
-        Lab::play_homework(&copy.replace(from, to), choice, 0)
+        assert!(LESSON.contains(from));
+        Lab::play_homework(&copy_of(&LESSON.replace(from, to)).text, choice, 0)
     };
     let mut forged = Lab::of_file(&copy, true);
     if let (_, Msg::Open(config)) = &mut forged.text[0] {
@@ -126,7 +129,7 @@ fn results_come_from_the_teachers_lesson() {
         ("b", hand_in("b goal", 2, &edited("= frozen", "= running", 1))),
         ("c", hand_in("c points", 3, &edited("points = 3", "points = 300", 1))),
         ("d", hand_in("d stored", 4, &forged)),
-        ("e", hand_in("e choices", 5, &edited("\"this\"", "\"no\"", 1))),
+        ("e", hand_in("e choices", 5, &edited("\"this\"", "\"this\", \"no\"", 1))),
     ]);
     let changed = ["changed_lesson"];
     let expected = json!([
@@ -246,6 +249,7 @@ fn wrong_requests_are_refused_and_lose_nothing() {
         ("student-copy hw.toml hw.toml", "is not a student's copy"),
         ("play hw.toml --hand-in out", "--name"),
         ("play hw.toml --name A", "--hand-in"),
+        ("play hw.toml --hand-in out --name your\tname", "your own name"),
         ("play hw.toml --hand-in nowhere/out --name A", "No such file"),
         ("play hw.toml --hand-in out --name A", "needs a terminal"),
     ] {
@@ -259,5 +263,111 @@ fn wrong_requests_are_refused_and_lose_nothing() {
     assert!(!desk.path().join("out").exists());
     for _ in 0..2 {
         assert!(desk.stdout("student-copy hw.toml copy.toml").contains(&copy_of(LESSON).fingerprint));
+    }
+}
+
+#[test]
+fn a_corrected_wording_keeps_the_points() {
+    let desk = Desk::new(&[("right", played("A", 1, 1)), ("wrong", played("B", 2, 0))]);
+    let choices = "[\"this\", \"that\"]\nanswer = 2";
+    for (from, to) in [
+        ("Which?", "Which one?"),
+        ("\"that\"", "\"that one\""),
+        (choices, "[\"this one\", \"that one\"]\nanswer = 2"),
+        (choices, "[\"that\", \"this\"]\nanswer = 1"),
+        (choices, "[\"that one\", \"this\"]\nanswer = 1"),
+        ("Freeze ${node}.", "Please freeze ${node}."),
+    ] {
+        assert!(LESSON.contains(from), "{from}");
+        fs::write(desk.path().join("hw.toml"), LESSON.replace(from, to)).unwrap();
+        assert_eq!(desk.results(HW), json!([["A", 5, ["changed_lesson"]], ["B", 3, ["changed_lesson"]]]), "{to}");
+    }
+}
+
+#[test]
+fn fewer_hints_are_no_changed_lesson() {
+    let copy = replab::scenario::StudentCopy::of_text("hw", LESSON, Some(0)).unwrap();
+    let desk = Desk::new(&[("a", hand_in("A", 1, &Lab::play_homework(&copy.text, 1, 0)))]);
+    assert_eq!(desk.results(HW), json!([["A", 5, []]]));
+}
+
+#[test]
+fn question_statistics_count_first_attempts() {
+    let desk = Desk::new(&[("first", played("A", 1, 0)), ("second", played("A", 2, 1))]);
+    let text = desk.stdout("grade in --lesson hw.toml");
+    assert!(text.contains("5/5") && text.contains("1 of 1 wrong"), "{text}");
+}
+
+fn zip_of(files: &[(String, Vec<u8>)]) -> Vec<u8> {
+    // A stream has its sizes after each entry, as Moodle's has.
+    let mut zip = zip::ZipWriter::new_stream(Vec::new());
+    for (name, bytes) in files {
+        zip.start_file(name, zip::write::SimpleFileOptions::default()).unwrap();
+        zip.write_all(bytes).unwrap();
+    }
+    zip.finish().unwrap().into_inner()
+}
+
+#[test]
+fn students_are_identified_by_the_platform() {
+    let copied = played("Alex Kim", 1, 1);
+    let moodle = [
+        ("Alex Kim_11_assignsubmission_file/hw.replab", copied.clone()),
+        ("Alex Kim_12_assignsubmission_file/hw.replab", played("Alex Kim", 2, 0)),
+        ("Zoë Müller_13_assignsubmission_file/../../hw.replab", copied),
+        ("__MACOSX/Alex Kim_11_assignsubmission_file/._hw.replab", b"\0".to_vec()),
+    ];
+    let desk = Desk::new(&[
+        ("Course-Homework-42.ZIP", zip_of(&moodle.map(|(name, bytes)| (name.to_owned(), bytes)))),
+        ("leebo_LATE_77_901_hw.replab", played("Your Name", 3, 0)),
+        ("leebo_77_902_hw-1.replab", played("Bo", 4, 1)),
+        ("mail/one.replab", played("Your Name", 5, 1)),
+        ("mail/two.replab", played("Your Name", 6, 0)),
+    ]);
+    let expected = json!([
+        ["Alex Kim", 5, ["identical_recordings"]],
+        ["Alex Kim", 3, []],
+        ["Your Name", 5, ["several_attempts"]],
+        ["Your Name", 5, ["no_name"]],
+        ["Your Name", 3, ["no_name"]],
+        ["Alex Kim", 5, ["identical_recordings"]],
+    ]);
+    assert_eq!(desk.results(HW), expected);
+
+    let text = desk.stdout("grade in --lesson hw.toml --report g.csv");
+    assert!(text.contains("Alex Kim (12)") && text.contains("0 files not graded"), "{text}");
+    let csv = fs::read_to_string(desk.path().join("g.csv")).unwrap();
+    for end in ["\"Platform name\",\"Platform ID\"", "\"Zoë Müller\",\"13\"", "\"leebo\",\"77\""] {
+        assert!(csv.contains(&format!(",{end}\r\n")), "{csv}");
+    }
+}
+
+#[test]
+fn zip_files_beyond_the_limits_are_listed_and_the_rest_is_graded() {
+    let one = zip_of(&[("a.replab".to_owned(), played("B", 2, 1))]);
+    // The list of entries states the unpacked size 24 bytes after its signature.
+    let mut huge = zip_of(&["a", "b"].map(|name| (name.to_owned(), Vec::new())));
+    for at in 0..huge.len() {
+        if huge[at..].starts_with(b"PK\x01\x02") {
+            huge[at + 24..at + 28].copy_from_slice(&0xf000_0000_u32.to_le_bytes());
+        }
+    }
+    let many: Vec<_> = (0..=10_000).map(|number| (number.to_string(), Vec::new())).collect();
+    let desk = Desk::new(&[
+        ("a.replab", played("A", 1, 1)),
+        ("cut.zip", one[..one.len() / 2].to_vec()),
+        ("huge.zip", huge),
+        ("many.zip", zip_of(&many)),
+        ("nested.zip", zip_of(&[("inner.zip".to_owned(), one)])),
+    ]);
+    let text = desk.stdout("grade in --lesson hw.toml");
+    for line in [
+        "cut.zip: a damaged zip file",
+        "huge.zip: a zip file with more than 4 GB",
+        "many.zip: a zip file with more than 10000 entries",
+        "nested.zip/inner.zip: an archive",
+        "1 hand-in of 1 student",
+    ] {
+        assert!(text.contains(line), "{line} in\n{text}");
     }
 }

@@ -1,0 +1,142 @@
+//! Finds the files that may be hand-ins, in folders and in zip files, and reads them.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::zip_file::ZipFile;
+use crate::app::recorder::EXTENSION;
+use crate::cli::UsageError;
+use crate::homework::{MAX_FILE_BYTES, SkippedFile};
+use crate::scenario::regular_file;
+
+const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
+/// What operating systems add to folders and archives.
+const METADATA_NAMES: [&str; 5] = ["__MACOSX", ".DS_Store", "Thumbs.db", "desktop.ini", ".git"];
+const ARCHIVE_EXTENSIONS: [&str; 8] = ["zip", "tar", "gz", "tgz", "bz2", "xz", "7z", "rar"];
+
+/// A file on disk, or an entry of a zip file.
+pub(super) struct FoundFile {
+    /// That of an entry is its zip file's path, followed by its name.
+    pub path: PathBuf,
+    /// The zip file, and the entry's index.
+    entry: Option<(Arc<ZipFile>, usize)>,
+}
+
+pub(super) fn skip(path: &Path, needs_attention: bool, why: impl Into<String>) -> SkippedFile {
+    SkippedFile { file: path.display().to_string(), why: why.into(), needs_attention }
+}
+
+/// The files in these folders and zip files, and what can't be searched. A zip file inside another one isn't opened.
+pub(super) fn find_files(folders: &[PathBuf]) -> Result<(Vec<FoundFile>, Vec<SkippedFile>), UsageError> {
+    let (paths, mut skipped) = search_folders(folders)?;
+    let mut files = Vec::new();
+    for path in paths {
+        if extension_of(&path) != "zip" {
+            files.push(FoundFile { path, entry: None });
+            continue;
+        }
+        match list_entries(&path) {
+            Ok(entries) => files.extend(entries),
+            Err(why) => skipped.push(skip(&path, true, why)),
+        }
+    }
+    Ok((files, skipped))
+}
+
+fn list_entries(path: &Path) -> Result<Vec<FoundFile>, String> {
+    let (zip, mut entries) = ZipFile::open(path)?;
+    entries.retain(|(_, name)| !name.split(['/', '\\']).any(is_metadata));
+
+    let zip = Arc::new(zip);
+    let found = |(index, name): (usize, String)| {
+        let path = format!("{}/{name}", path.display()).into();
+        FoundFile { path, entry: Some((Arc::clone(&zip), index)) }
+    };
+    Ok(entries.into_iter().map(found).collect())
+}
+
+/// The files in these folders and below. Links to folders aren't followed: they may loop, or lead anywhere.
+fn search_folders(folders: &[PathBuf]) -> Result<(BTreeSet<PathBuf>, Vec<SkippedFile>), UsageError> {
+    let mut files = BTreeSet::new();
+    let mut skipped = Vec::new();
+    let mut pending = Vec::new();
+    for path in folders {
+        let found = fs::metadata(path).map_err(|why| UsageError(format!("can't read {}: {why}", path.display())))?;
+        if found.is_dir() {
+            pending.push(path.clone());
+        } else {
+            files.insert(path.clone());
+        }
+    }
+
+    while let Some(folder) = pending.pop() {
+        let entries = fs::read_dir(&folder).and_then(Iterator::collect::<io::Result<Vec<_>>>).unwrap_or_else(|why| {
+            skipped.push(skip(&folder, true, format!("can't be read: {why}")));
+            Vec::new()
+        });
+        for entry in entries {
+            if is_metadata(&entry.file_name().to_string_lossy()) {
+                continue;
+            }
+            let path = entry.path();
+            if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                pending.push(path);
+            } else if path.is_dir() {
+                skipped.push(skip(&path, true, "a link to a folder: name it on the command line to include it"));
+            } else {
+                files.insert(path);
+            }
+        }
+    }
+    Ok((files, skipped))
+}
+
+fn is_metadata(name: &str) -> bool {
+    METADATA_NAMES.contains(&name) || name.starts_with("._")
+}
+
+fn extension_of(path: &Path) -> String {
+    path.extension().map(|end| end.to_string_lossy().to_lowercase()).unwrap_or_default()
+}
+
+impl FoundFile {
+    /// Its first bytes; if it may be a recording, up to [`MAX_FILE_BYTES`].
+    pub fn read_start_or_recording(&self) -> io::Result<Vec<u8>> {
+        if let Some((zip, index)) = &self.entry {
+            return zip.read(*index, read_start_or_recording);
+        }
+        let mut file = regular_file::open(&self.path)?;
+        let size = file.metadata()?.len();
+        read_start_or_recording(&mut file, size)
+    }
+
+    /// Says what a file is that begins with these bytes, and is no recording.
+    pub fn describe_other_file(&self, start: &[u8]) -> SkippedFile {
+        let path = &self.path;
+        let extension = extension_of(path);
+        let is_zip = start.starts_with(b"PK\x03\x04") && (extension.is_empty() || extension == EXTENSION);
+        if start.starts_with(b"{\"replab_recording\"") {
+            skip(path, true, "a recording that was decompressed: ask for the file as replab wrote it")
+        } else if is_zip || ARCHIVE_EXTENSIONS.contains(&extension.as_str()) {
+            skip(path, true, "an archive: unpack it, and grade again")
+        } else if extension == EXTENSION || start.starts_with(GZIP_MAGIC) {
+            let what = if start.is_empty() { "it is empty" } else { "it doesn't begin like a hand-in" };
+            skip(path, true, format!("damaged: {what}; ask for the file again"))
+        } else {
+            skip(path, false, "not a hand-in")
+        }
+    }
+}
+
+fn read_start_or_recording(file: &mut dyn Read, size: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    file.take(64).read_to_end(&mut bytes)?;
+    if bytes.starts_with(GZIP_MAGIC) {
+        bytes.reserve_exact(size.min(MAX_FILE_BYTES) as usize);
+        file.take(MAX_FILE_BYTES - bytes.len() as u64).read_to_end(&mut bytes)?;
+    }
+    Ok(bytes)
+}

@@ -1,0 +1,79 @@
+//! Finds the questions and goals of the teacher's lesson in the lesson that a student played. A corrected wording doesn't part them.
+
+use std::collections::BTreeMap;
+
+use crate::model::lessons::script::{QuizQuestion, Script, Step, StepKind};
+
+/// The steps that a lesson shares with its student's copy, with their indexes. Recipes are left out: they come with the program.
+/// So is feedback, which changes no result.
+pub(super) fn shared_steps(script: &Script) -> impl Iterator<Item = (usize, Step)> {
+    let is_recipe = |step: &Step| step.is_recipe() && matches!(step.kind, StepKind::Say(_));
+    script.steps.iter().enumerate().filter(move |(_, step)| !step.is_solution && !is_recipe(step)).map(|(at, step)| {
+        // The index of a question depends on the solutions before it.
+        let kind = if step.revealed_question_index().is_some() { StepKind::Reveal(0) } else { step.kind.clone() };
+        (at, Step { kind, note: None, points: None, feedback: Vec::new(), related_recipes: Vec::new(), ..step.clone() })
+    })
+}
+
+/// For each of our questions, the step of theirs: the one with the same text, or else the one at its position among the questions.
+///
+/// Positions count only if both lessons have as many questions. Paired questions have as many choices.
+pub(super) fn pair_questions(ours: &Script, theirs: &Script) -> BTreeMap<usize, usize> {
+    let ours = questions(ours);
+    let theirs = questions(theirs);
+    let rules: [Rule; 3] = [
+        |ours, theirs, _| ours.text == theirs.text && ours.choices == theirs.choices,
+        |ours, theirs, _| ours.text == theirs.text,
+        |_, _, is_same_position| is_same_position,
+    ];
+
+    let mut pairs = BTreeMap::new();
+    for is_match in rules {
+        for (position, (at, question)) in ours.iter().enumerate() {
+            let found = theirs.iter().enumerate().find(|(other_position, (other_at, other))| {
+                let is_same_position = position == *other_position && ours.len() == theirs.len();
+                let is_free = !pairs.values().any(|taken| taken == other_at);
+                is_free && question.choices.len() == other.choices.len() && is_match(question, other, is_same_position)
+            });
+            if let Some((_, (other_at, _))) = found {
+                pairs.entry(*at).or_insert(*other_at);
+            }
+        }
+    }
+    pairs
+}
+
+/// Whether our question is theirs, given whether they have the same position.
+type Rule = fn(&QuizQuestion, &QuizQuestion, bool) -> bool;
+
+fn questions(script: &Script) -> Vec<(usize, &QuizQuestion)> {
+    (0..script.steps.len()).filter_map(|at| Some((at, script.question_at_step(at)?))).collect()
+}
+
+/// Our choice for the one that the student gave. Choices with the same text are the same, wherever they stand; reworded ones pair up in order.
+pub(super) fn translate_choice(ours: &QuizQuestion, theirs: &QuizQuestion, choice: usize) -> Option<usize> {
+    let given = theirs.choices.get(choice)?;
+    if let Some(same) = ours.choices.iter().position(|text| text == given) {
+        return Some(same);
+    }
+    let reworded_before = theirs.choices[..choice].iter().filter(|text| !ours.choices.contains(text)).count();
+    (0..ours.choices.len()).filter(|at| !theirs.choices.contains(&ours.choices[*at])).nth(reworded_before)
+}
+
+/// For each of our goals, the step of theirs, as long as the goals and all that was done to the cluster before them are the same.
+pub(super) fn pair_goals(ours: &Script, theirs: &Script) -> Vec<(usize, usize)> {
+    let actions = |script: &Script| -> Vec<(usize, Step)> {
+        shared_steps(script).filter(|(_, step)| !step.is_text()).map(|(at, step)| (at, without_wording(step))).collect()
+    };
+    let same = actions(ours).into_iter().zip(actions(theirs)).take_while(|((_, ours), (_, theirs))| ours == theirs);
+    same.filter(|((_, step), _)| matches!(step.kind, StepKind::Goal { .. }))
+        .map(|((at, _), (other, _))| (at, other))
+        .collect()
+}
+
+fn without_wording(mut step: Step) -> Step {
+    for query in &mut step.queries {
+        query.name = None;
+    }
+    Step { name: String::new(), chapter: None, hints: Vec::new(), ..step }
+}
