@@ -9,8 +9,10 @@ use std::process::Command as Program;
 use clap::CommandFactory as _;
 use replab::app::Reply;
 use replab::cli::Cli;
+use replab::exam::{ExamReport, TrialReport};
 use replab::model::commands::Command;
 use replab::model::lessons::condition::Condition;
+use replab::model::work::exam::Trial;
 use replab::recording::RecordingIndex;
 use replab::report::chaos::{ActionReport, ChaosReport, RoundReport};
 use replab::report::{Report, SideReport};
@@ -22,7 +24,7 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// Asserts that every released name of this kind still exists.
 fn assert_kept(kind: &str, exists: impl Fn(&str) -> bool) {
-    for commit in ["516ff45", "07995cf", "c484044b"] {
+    for commit in ["516ff45", "07995cf", "c484044b", "015e2af0"] {
         let released = fs::read_to_string(format!("{ROOT}/tests/released/{commit}/{kind}.txt")).unwrap();
         let gone: Vec<&str> = released.lines().filter(|line| !exists(line)).collect();
         assert!(released.lines().count() > 20 && gone.is_empty(), "{kind} of {commit} that are gone: {gone:#?}");
@@ -142,6 +144,14 @@ fn json_has_its_fields() {
         ("report", report("23-split-brain")),
         ("report", report("31-one-database-per-region")),
         ("report", report("32-chatty-protocols")),
+        ("report", report("36-what-the-archive-lacks")),
+        (
+            "exam",
+            json!(ExamReport {
+                trials: vec![TrialReport::skipped(Trial::Crash, String::new())],
+                ..ExamReport::default()
+            }),
+        ),
         ("report", json!({ "chaos": chaos, "sides": [side] })),
         ("do", json!(Reply::default())),
         ("notes", json!(Notes::default())),
@@ -206,31 +216,79 @@ fn recordings_keep_the_released_spelling() {
     assert_eq!("strays=0".parse::<Condition>(), "unexpected_rows=0".parse());
 }
 
-/// The numbers and booleans of a JSON value, by path.
-fn numbers(value: &Value, path: &str, found: &mut BTreeMap<String, Value>) {
+/// Fields whose values are sentences, which may be reworded, and the version of the program.
+const PROSE: [&str; 11] =
+    ["losses", "detail", "cause", "findings", "what", "description", "why", "warnings", "outdated", "told", "replab"];
+
+/// The values of a JSON document by path, without its prose.
+fn values(value: &Value, path: &str, found: &mut BTreeMap<String, Value>) {
     match value {
-        Value::Array(items) => {
-            items.iter().enumerate().for_each(|(i, item)| numbers(item, &format!("{path}/{i}"), found));
+        Value::Array(items) if !items.is_empty() => {
+            for (index, item) in items.iter().enumerate() {
+                values(item, &format!("{path}/{index}"), found);
+            }
         }
         Value::Object(fields) => {
-            fields.iter().for_each(|(name, field)| numbers(field, &format!("{path}/{name}"), found));
+            for (name, field) in fields.iter().filter(|(name, _)| !PROSE.contains(&name.as_str())) {
+                values(field, &format!("{path}/{name}"), found);
+            }
         }
-        Value::Number(_) | Value::Bool(_) => drop(found.insert(path.to_owned(), value.clone())),
-        Value::Null | Value::String(_) => {}
+        _ => drop(found.insert(path.to_owned(), value.clone())),
     }
+}
+
+/// Asserts that `today` has every value of a file that a release wrote.
+fn assert_same_values(released_file: &str, today: &Value) {
+    let released: Value = serde_json::from_slice(&fs::read(released_file).unwrap()).unwrap();
+    let mut expected = BTreeMap::new();
+    values(&released, "", &mut expected);
+    let changed = expected.iter().filter(|(path, value)| today.pointer(path) != Some(value));
+    let changed: Vec<String> =
+        changed.map(|(path, value)| format!("{path}: {value}, now {:?}", today.pointer(path))).collect();
+    assert!(expected.len() > 10 && changed.is_empty(), "{released_file}: {changed:#?}");
 }
 
 /// Each recording in `tests/recordings/format-2` lies next to the report that its release wrote for it.
 #[test]
-fn released_recordings_give_the_same_numbers() {
-    for name in ["by-hand", "lesson-08", "lesson-24", "lesson-28", "lesson-08-learner", "sandbox-expire-failover"] {
-        let released = fs::read(format!("{ROOT}/tests/recordings/format-2/{name}.json")).unwrap();
-        let released: Value = serde_json::from_slice(&released).unwrap();
-        let today = report(&format!("format-2/{name}"));
-        let mut expected = BTreeMap::new();
-        numbers(&released, "", &mut expected);
-        let changed: Vec<_> = expected.iter().filter(|(path, value)| today.pointer(path) != Some(value)).collect();
-        assert!(expected.len() > 10 && changed.is_empty(), "{name}: {changed:#?}");
-        assert_eq!(today["verdict"], released["verdict"], "{name}");
+fn released_recordings_give_the_same_values() {
+    for name in [
+        "by-hand",
+        "lesson-08",
+        "lesson-24",
+        "lesson-28",
+        "lesson-08-learner",
+        "sandbox-expire-failover",
+        "sandbox-trace-watch-archive-shell-failover",
+    ] {
+        assert_same_values(
+            &format!("{ROOT}/tests/recordings/format-2/{name}.json"),
+            &report(&format!("format-2/{name}")),
+        );
     }
+}
+
+/// What the program prints as JSON in the folder with the homework of 015e2af0.
+fn printed_for_homework(words: &str) -> Value {
+    let folder = format!("{ROOT}/tests/released/015e2af0/homework");
+    let mut program = Program::new(env!("CARGO_BIN_EXE_replab"));
+    program.args(words.split(' ')).arg("--json").env("XDG_STATE_HOME", format!("{folder}/state"));
+    let out = program.env("DOCKER_HOST", "unix:///nowhere").current_dir(folder).output().unwrap();
+    serde_json::from_slice(&out.stdout).unwrap_or_else(|e| panic!("{words}: {e}: {out:?}"))
+}
+
+#[test]
+fn a_released_hand_in_gets_the_same_grades() {
+    let grades = printed_for_homework("grade zoe.replab --lesson course/01-grades.toml");
+    assert_same_values(&format!("{ROOT}/tests/released/015e2af0/homework/grade.json"), &grades);
+    for lesson in ["01-grades-students.toml", "corrected-wording.toml"] {
+        let grades = printed_for_homework(&format!("grade zoe.replab --lesson {lesson}"));
+        assert_eq!((&grades["students"][0]["points"], &grades["max_points"]), (&json!(5), &json!(7)), "{lesson}");
+    }
+}
+
+#[test]
+fn a_released_progress_file_is_read() {
+    let listed = printed_for_homework("list --course course");
+    let progress = &listed[0]["progress"];
+    assert!(progress["done"].is_string() && progress["right"] == 2 && progress["questions"] == 3, "{listed}");
 }
