@@ -28,7 +28,7 @@ fn find_lookalike_character(text: &str, error_span: &Span) -> Option<(Span, Stri
 fn find_unknown_escape(text: &str, error_span: &Span) -> Option<(Span, String)> {
     let before = text.get(..error_span.start)?;
     let before = before.strip_suffix(['x', 'u', 'U']).unwrap_or(before).strip_suffix('\\')?;
-    let letter = text[before.len() + 1..].chars().next().filter(|c| c.is_ascii_graphic())?;
+    let letter = text[before.len() + 1..].chars().next().filter(char::is_ascii_graphic)?;
     Some((before.len()..before.len() + 2, format!("`\\{letter}` is no escape of TOML. {KEEP_BACKSLASHES}")))
 }
 

@@ -15,11 +15,11 @@ fn scan_by_lines(script: &[u8], roles: &mut Roles) -> (Vec<(Range<usize>, Direct
     let mut start = 0;
     let line_ends = (1..script.len()).filter(|end| script[end - 1] == b'\n');
     for end in line_ends.chain([script.len()]) {
-        let scanned = scanner.scan(&script[start..end], end == script.len(), roles);
+        let complete = scanner.scan(&script[start..end], end == script.len(), roles);
         directives.extend(
-            scanned.directives.into_iter().map(|(range, found)| (start + range.start..start + range.end, found)),
+            complete.directives.into_iter().map(|(range, found)| (start + range.start..start + range.end, found)),
         );
-        start += scanned.length;
+        start += complete.length;
     }
     (directives, scanner.early_end())
 }

@@ -95,11 +95,11 @@ impl Writer<'_> {
             while has_more && text.len() < wanted {
                 has_more = lines.append_next(&mut text).map_err(|error| input::describe_read_error(path, &error))?;
             }
-            let scanned = scanner.scan(&text, !has_more, &mut self.script.roles);
-            let part = Part { path, lines_before, depth, text: &text[..scanned.length] };
-            self.append_part(part, &scanned)?;
+            let complete = scanner.scan(&text, !has_more, &mut self.script.roles);
+            let part = Part { path, lines_before, depth, text: &text[..complete.length] };
+            self.append_part(part, &complete)?;
             lines_before += count_lines(part.text);
-            text.drain(..scanned.length);
+            text.drain(..complete.length);
         }
 
         let why = match scanner.early_end() {
@@ -127,7 +127,7 @@ impl Writer<'_> {
             match directive {
                 Directive::Restrict if self.knows_restrict => self.append(text)?,
                 Directive::Restrict | Directive::NoTransactionTimeout => {
-                    self.append(&b"\n".repeat(count_lines(text)))?
+                    self.append(&b"\n".repeat(count_lines(text)))?;
                 }
                 Directive::Include { path: name, is_relative } => {
                     let folder = if *is_relative { part.path.parent() } else { None };

@@ -46,17 +46,18 @@ DROP EVENT TRIGGER IF EXISTS replab_exam; DROP SCHEMA IF EXISTS replab_exam CASC
 }
 
 /// Creates the audit table, and the triggers of all present and future tables but the lab's own.
+pub(in crate::pg) fn install() -> String {
+    let hide_from_dumps = alter_extension("ADD");
+    [remove(), create_audit_table(), create_triggers(), hide_from_dumps].join(";\n")
+}
+
+/// Creates the audit table and the function that fills it.
 ///
 /// Changes of unlogged tables go to an unlogged partition, so that a crash loses both. INFO reaches a client whatever its `client_min_messages`.
-/// A trigger's name has its table's OID, so that a restored dump can create the triggers of another table; they are dropped at once.
-/// A table with a foreign partition or child gets none, because PostgreSQL can't collect the rows of those.
-pub(in crate::pg) fn install() -> String {
+fn create_audit_table() -> String {
     let limit = MAX_RECORDED_ROWS + 1;
-    let remove = remove();
-    let hide_from_dumps = alter_extension("ADD");
     format!(
-        r"{remove};
-CREATE SCHEMA replab_exam;
+        r"CREATE SCHEMA replab_exam;
 CREATE TABLE replab_exam.changes (
     statement text, at timestamptz, relation oid, name text, operation text, old_rows text[], new_rows text[], logged boolean
 ) PARTITION BY LIST (logged);
@@ -107,9 +108,17 @@ BEGIN
     INSERT INTO replab_exam.changes VALUES (id, clock_timestamp(), TG_RELID, label, TG_OP, removed, added, persistence = 'p');
     RAISE INFO '% % % %', id, effect, persistence, label USING ERRCODE = '{WROTE}', DETAIL = current_database();
     RETURN NULL;
-END $$;
+END $$"
+    )
+}
 
-CREATE FUNCTION replab_exam.update_triggers() RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+/// Creates the triggers of the present tables, and the event trigger that does so for future ones.
+///
+/// A trigger's name has its table's OID, so that a restored dump can create the triggers of another table; they are dropped at once.
+/// A table with a foreign partition or child gets none, because PostgreSQL can't collect the rows of those.
+fn create_triggers() -> String {
+    format!(
+        r"CREATE FUNCTION replab_exam.update_triggers() RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     command text;
 BEGIN
@@ -159,8 +168,7 @@ BEGIN
         END IF;
     END IF;
 END $$;
-CREATE EVENT TRIGGER replab_exam ON ddl_command_end EXECUTE FUNCTION replab_exam.after_ddl();
-{hide_from_dumps}"
+CREATE EVENT TRIGGER replab_exam ON ddl_command_end EXECUTE FUNCTION replab_exam.after_ddl()"
     )
 }
 

@@ -89,7 +89,7 @@ fn generate(rng: &mut fastrand::Rng) -> Vec<Thread> {
     let mut jobs = JOBS;
     rng.shuffle(&mut jobs[1..]);
     let count = rng.usize(2..=4);
-    let dying = rng.usize(1..count + 1);
+    let dying = rng.usize(1..=count);
     let thread = |number: usize| Thread { number, job: jobs[number], period: rng.u32(1..=7), dies: number == dying };
     (0..count).map(thread).collect()
 }
