@@ -41,6 +41,8 @@ pub struct ProtocolTracker {
     announced: Option<Transaction>,
     /// The writes that a `COMMIT` has committed, until the server is ready again.
     committed: Option<Transaction>,
+    /// Whether that trigger has fired for `open` already, so that its `COMMIT` brings no notice.
+    is_open_announced: bool,
     is_in_transaction_block: bool,
     ends_with_commit_notice: bool,
     /// What has happened since the server was last ready.
@@ -172,8 +174,12 @@ impl ProtocolTracker {
     fn on_command_tag(&mut self, tag: &[u8]) {
         match tag {
             b"COMMIT" => {
+                // Without a notice, all its writes were rolled back to a savepoint.
+                let has_writes = std::mem::take(&mut self.is_open_announced) || self.announced.is_some();
                 let writes = merge(self.announced.take(), self.open.take());
-                self.committed = merge(self.committed.take(), writes);
+                if has_writes {
+                    self.committed = merge(self.committed.take(), writes);
+                }
             }
             b"ROLLBACK" => self.reopen_announced_writes(),
             _ => {}
@@ -182,6 +188,7 @@ impl ProtocolTracker {
 
     /// The deferred trigger has fired without a commit.
     fn reopen_announced_writes(&mut self) {
+        self.is_open_announced |= self.announced.is_some();
         self.open = merge(self.announced.take(), self.open.take());
     }
 
@@ -249,7 +256,9 @@ impl ProtocolTracker {
     fn on_ready_for_query(&mut self, is_idle: bool, events: &mut Vec<WireEvent>) {
         self.skip_to_sync();
         self.is_in_transaction_block = !is_idle;
-        if !is_idle {
+        if is_idle {
+            self.is_open_announced = false;
+        } else {
             self.reopen_announced_writes();
         }
         let done = self.pending.pop_front();

@@ -180,9 +180,9 @@ fn what_cannot_be_seen_is_inconclusive_and_fails_only_with_strict() {
     assert_eq!(read(&env, "count").trim(), "1");
     // It sleeps from the moment at which it can no longer write to p.
     let sleeper = r#"for n in $(seq 1000); do
-            psql -Xq "postgresql://$REPLAB_NODE_P/lab" -c "INSERT INTO keyed VALUES ($n)" || break; sleep 0.1
+            psql -Xq "postgresql://$REPLAB_NODE_P/lab" -c "INSERT INTO keyed VALUES ($n) ON CONFLICT DO NOTHING" || break; sleep 0.1
         done
-        sleep 20; while :; do psql -Xqc 'INSERT INTO keyed VALUES (0) ON CONFLICT DO NOTHING'; sleep 0.1; done"#;
+        sleep 20; while n=$((n + 1)); do psql -Xqc "INSERT INTO keyed VALUES ($n) ON CONFLICT DO NOTHING"; sleep 0.1; done"#;
     assert_eq!(only_trial(exam(&env, "--only switchover --ttl 1s --start 6s", sleeper, 0)).grade, Grade::Inconclusive);
 }
 

@@ -59,6 +59,7 @@ fn wire_parser_finds_reads_commits_and_errors_at_any_chunking() {
         (">QSELECT a FROM t FOR UPDATE", "waiting"),
         (&format!("{open}|>QINSERT INTO t VALUES (1)"), "intransaction unanswered waiting"),
         (&format!("{open}|>QCOMMIT"), "intransaction asked unanswered waiting"),
+        (&format!("{open}|>QROLLBACK TO s|<CROLLBACK|<ZT|>QCOMMIT|<CCOMMIT|<ZI"), "intransaction"),
         (&immediate, "intransaction unanswered"),
         (&format!("{immediate}|>QCOMMIT|<CCOMMIT|<ZI"), "intransaction commit"),
         (&format!("{immediate}|>QROLLBACK|<CROLLBACK|<ZI"), "intransaction"),
