@@ -13,7 +13,7 @@ const TABLE: &str = include_str!("settings.tsv");
 static SETTINGS: LazyLock<BTreeMap<&str, SettingInfo<'_>>> =
     LazyLock::new(|| TABLE.lines().filter_map(parse_setting_info_line).collect());
 
-/// Settings that a lesson may not change: they run programs, load code or move the server.
+/// Settings that a lesson may not change: they run programs, load code, name files or move the server.
 const FORBIDDEN_SETTINGS: &[&str] = &[
     "archive_cleanup_command",
     "archive_command",
@@ -22,6 +22,7 @@ const FORBIDDEN_SETTINGS: &[&str] = &[
     "data_directory",
     "dynamic_library_path",
     "extension_control_path",
+    "extension_destdir",
     "external_pid_file",
     "hba_file",
     "hosts_file",
@@ -34,9 +35,11 @@ const FORBIDDEN_SETTINGS: &[&str] = &[
     "log_filename",
     "logging_collector",
     "oauth_validator_libraries",
+    "output_plugin_libraries",
     "port",
     "primary_conninfo",
     "primary_slot_name",
+    "promote_trigger_file",
     "recovery_end_command",
     "restore_command",
     "session_preload_libraries",

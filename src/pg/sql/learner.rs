@@ -100,6 +100,7 @@ mod tests {
             "ALTER SYSTEM SET Archive_Command TO 'id'",
             "ALTER SYSTEM SET archive_command/*.*/= 'id'",
             "ALTER SYSTEM SET \"archive_command\" = 'a.b'",
+            "ALTER SYSTEM SET promote_trigger_file = '/tmp/deleted'",
             "ALTER SYSTEM RESET ALL",
             "ALTER SYSTEM SET work_mem = '8MB'; SELECT f()",
             "ALTER SUBSCRIPTION from_a CONNECTION 'passfile=/etc/passwd'",
