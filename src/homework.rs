@@ -69,12 +69,11 @@ pub struct Student {
 }
 
 impl Student {
-    /// What a table calls them: the platform's name and number, or else the name that they typed.
+    /// What a table calls them: the platform's name and number, if there are any, and the name that they typed, if that is another.
     pub fn label(&self) -> String {
-        match (&self.platform_name, &self.platform_id) {
-            (Some(name), Some(id)) => format!("{name} ({id})"),
-            _ => self.name.clone(),
-        }
+        let (Some(name), Some(id)) = (&self.platform_name, &self.platform_id) else { return self.name.clone() };
+        let is_same_person = self.name.to_lowercase().split(' ').all(|word| name.to_lowercase().contains(word));
+        if is_same_person { format!("{name} ({id})") } else { format!("{name} ({id}) as {}", self.name) }
     }
 
     /// The hand-in that counts for a lesson.
@@ -113,6 +112,7 @@ pub enum FlagKind {
     IdenticalRecordings,
     SeveralAttempts,
     NoName,
+    SameName,
 }
 
 impl FlagKind {
@@ -124,6 +124,7 @@ impl FlagKind {
             Self::IdenticalRecordings => "identical recordings",
             Self::SeveralAttempts => "several attempts",
             Self::NoName => "no name",
+            Self::SameName => "same name",
         }
     }
 }

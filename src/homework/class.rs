@@ -1,7 +1,7 @@
 //! Collects graded files into the results of a class: one row for each student, whose attempts are compared.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use unicode_normalization::UnicodeNormalization as _;
@@ -78,14 +78,48 @@ impl GradedFile {
     }
 
     /// Equal for the files of one student. The students are sorted by it.
-    fn student_key(&self) -> (String, String) {
-        let (name, id) = match &self.submitter {
-            Some(submitter) => (&submitter.name, submitter.id.as_str()),
-            None if is_placeholder_name(&self.student) => (&self.student, self.result.file.as_str()),
-            None => (&self.student, ""),
-        };
-        // Decomposed, so that Émile sorts with E.
-        (name.to_lowercase().nfd().collect(), id.to_owned())
+    fn student_key(&self) -> [String; 3] {
+        let typed = comparable_name(&self.student);
+        let is_flagged = |kind| self.result.flags.iter().any(|flag| flag.kind == kind);
+        match &self.submitter {
+            Some(submitter) if submitter.is_certain => {
+                [comparable_name(&submitter.name), submitter.id.clone(), String::new()]
+            }
+            Some(submitter) => [comparable_name(&submitter.name), submitter.id.clone(), typed],
+            None if is_flagged(FlagKind::NoName) => [typed, String::new(), self.result.file.clone()],
+            None if is_flagged(FlagKind::SameName) => [typed, String::new(), self.folder().to_owned()],
+            None => [typed, String::new(), String::new()],
+        }
+    }
+
+    fn folder(&self) -> &str {
+        self.result.file.rsplit_once('/').map_or("", |(folder, _)| folder)
+    }
+}
+
+/// Decomposed, so that Émile sorts with E.
+fn comparable_name(name: &str) -> String {
+    name.to_lowercase().nfd().collect()
+}
+
+/// One name for one lesson in two folders may be two people, since many platforms give each student a folder.
+fn flag_same_names(files: &mut [GradedFile]) {
+    let has_only_typed_name = |file: &GradedFile| file.submitter.is_none() && !is_placeholder_name(&file.student);
+    let mut first_folders = BTreeMap::new();
+    let mut ambiguous = BTreeSet::new();
+    for file in files.iter().filter(|file| has_only_typed_name(file)) {
+        let name = comparable_name(&file.student);
+        if *first_folders.entry((name.clone(), &file.result.lesson)).or_insert(file.folder()) != file.folder() {
+            ambiguous.insert(name);
+        }
+    }
+
+    for file in files {
+        if has_only_typed_name(file) && ambiguous.contains(&comparable_name(&file.student)) {
+            let why =
+                "another folder has this name too. If it is one student, put the files into one folder".to_owned();
+            file.result.flags.push(Flag { kind: FlagKind::SameName, why });
+        }
     }
 }
 
@@ -99,6 +133,7 @@ impl Grades {
     ) -> Self {
         files.sort_by(|a, b| (a.started, &a.result.file).cmp(&(b.started, &b.result.file)));
         flag_identical_recordings(&mut files);
+        flag_same_names(&mut files);
         let mut by_key = BTreeMap::new();
         for file in files {
             let key = file.student_key();

@@ -117,7 +117,15 @@ impl TeacherLesson {
     }
 }
 
-/// A student's copy may lack the last hints.
+/// A student's copy may lack the last hints. Older hand-ins have texts with the indentation that is now removed.
 fn is_same_step(ours: &Step, theirs: &Step) -> bool {
-    ours.hints.starts_with(&theirs.hints) && Step { hints: theirs.hints.clone(), ..ours.clone() } == *theirs
+    let hints = ours.hints.iter().take(theirs.hints.len()).cloned().collect();
+    let ours = Step { hints, ..ours.clone() };
+    ours == *theirs || without_blanks(&ours) == without_blanks(theirs)
+}
+
+/// A step as text, without its name: by default that is the start of its text, blanks included.
+fn without_blanks(step: &Step) -> String {
+    let text = format!("{:?}", Step { name: String::new(), ..step.clone() });
+    text.replace(' ', "").replace("\\t", "")
 }

@@ -50,14 +50,19 @@ fn questions(script: &Script) -> Vec<(usize, &QuizQuestion)> {
     (0..script.steps.len()).filter_map(|at| Some((at, script.question_at_step(at)?))).collect()
 }
 
-/// Our choice for the one that the student gave. Choices with the same text are the same, wherever they stand; reworded ones pair up in order.
+/// Our choice for the one that the student gave. Choices pair up by their text, else by its letters and digits, and the rest in order.
 pub(super) fn translate_choice(ours: &QuizQuestion, theirs: &QuizQuestion, choice: usize) -> Option<usize> {
-    let given = theirs.choices.get(choice)?;
-    if let Some(same) = ours.choices.iter().position(|text| text == given) {
-        return Some(same);
+    let keys: [fn(&str) -> String; 3] =
+        [str::to_owned, |text| text.to_lowercase().replace(|c: char| !c.is_alphanumeric(), ""), |_| String::new()];
+    let mut pairs = vec![None; theirs.choices.len()];
+    for key in keys {
+        for (at, given) in theirs.choices.iter().enumerate() {
+            let is_match =
+                |ours_at: &usize| !pairs.contains(&Some(*ours_at)) && key(&ours.choices[*ours_at]) == key(given);
+            pairs[at] = pairs[at].or_else(|| (0..ours.choices.len()).find(is_match));
+        }
     }
-    let reworded_before = theirs.choices[..choice].iter().filter(|text| !ours.choices.contains(text)).count();
-    (0..ours.choices.len()).filter(|at| !theirs.choices.contains(&ours.choices[*at])).nth(reworded_before)
+    *pairs.get(choice)?
 }
 
 /// For each of our goals, the step of theirs, as long as the goals and all that was done to the cluster before them are the same.

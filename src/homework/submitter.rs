@@ -16,19 +16,26 @@ pub(super) struct Submitter {
     pub name: String,
     /// Moodle's participant number in this assignment, or Canvas's user ID.
     pub id: String,
+    /// Whether only a platform writes such a name. Canvas's form may also be a student's own, such as `hw_1_2026_ada.replab`.
+    pub is_certain: bool,
 }
 
 impl Submitter {
-    /// The outermost name of a platform in a path counts: students choose the inner ones.
+    /// The outermost name of a platform in a path counts: students choose the inner ones. Canvas names only files, which may be zip files.
     pub(super) fn from_path(path: &str) -> Option<Self> {
-        path.split(['/', '\\']).find_map(|part| Self::from_canvas(part).or_else(|| Self::from_moodle(part)))
+        let parts: Vec<&str> = path.split(['/', '\\']).collect();
+        parts.iter().enumerate().find_map(|(at, part)| {
+            let is_file = at + 1 == parts.len() || part.to_lowercase().rsplit('.').next() == Some("zip");
+            let canvas = if is_file { Self::from_canvas(part) } else { None };
+            canvas.or_else(|| Self::from_moodle(part))
+        })
     }
 
     /// `Ada Lovelace_4711_assignsubmission_file`, as a folder or as the start of a file's name.
     fn from_moodle(part: &str) -> Option<Self> {
         let (student, _) = part.split_once("_assignsubmission_")?;
         let (name, id) = student.rsplit_once('_')?;
-        is_number(id).then(|| Self::new(name, id))
+        is_number(id).then(|| Self::new(name, id, true))
     }
 
     /// `lovelaceada_4711_98765_hw.replab`, with `LATE` before the numbers if it was late. The second number is the file's.
@@ -42,11 +49,11 @@ impl Submitter {
         // The month of a date has two digits.
         let is_canvas =
             is_number(file_id) && file_id.len() > 2 && !name.is_empty() && !name.contains(char::is_uppercase);
-        is_canvas.then(|| Self::new(&name, id))
+        is_canvas.then(|| Self::new(&name, id, false))
     }
 
-    fn new(name: &str, id: &str) -> Self {
-        Self { name: name.trim().nfc().collect(), id: id.to_owned() }
+    fn new(name: &str, id: &str, is_certain: bool) -> Self {
+        Self { name: name.trim().nfc().collect(), id: id.to_owned(), is_certain }
     }
 }
 
@@ -67,12 +74,14 @@ mod tests {
             ("in/lovelaceada_4711_98765_hw_2.replab", Some(("lovelaceada", "4711"))),
             ("lovelaceada_LATE_4711_98765_Bob_1_assignsubmission_file", Some(("lovelaceada", "4711"))),
             ("o'neil--ann_late_4711_98765_hw-1.replab", Some(("o'neil--ann", "4711"))),
+            ("in/lovelaceada_4711_98765_hw.zip/hw.replab", Some(("lovelaceada", "4711"))),
+            ("cs_145_2026_fall/Ada_7_assignsubmission_file/hw.replab", Some(("Ada", "7"))),
             ("hw_2026_12_26.replab", None),
             ("hw_20261226_1015.replab", None),
             ("in/ada_4711.replab", None),
         ] {
-            let expected = expected.map(|(name, id)| Submitter::new(name, id));
-            assert_eq!(Submitter::from_path(path), expected, "{path}");
+            let found = Submitter::from_path(path);
+            assert_eq!(found.as_ref().map(|found| (found.name.as_str(), found.id.as_str())), expected, "{path}");
         }
     }
 }

@@ -52,7 +52,7 @@ fn finish(env: &TestEnv, mut terminal: Terminal, closing_line: &str) {
         terminal.keys(" ");
         terminal.until("the next text", |s| (s.contains("Finished:") || page(s) > page(&before)).then_some(()));
     }
-    terminal.until_text(&format!("Finished: {closing_line}"));
+    terminal.until_text(&format!("✔ Finished: {closing_line}"));
     leave(env, &mut terminal);
     terminal.until_text("replab: wrote ");
 }
@@ -164,7 +164,13 @@ fn a_student_gives_up_and_hands_in_no_home_directory() {
     fay.until_text("Give up this task?");
     fay.keys("y");
     fay.keys("\r");
-    finish(&env, fay, "0 of 1 tasks solved by you, 1 of 1 questions right");
+    fay.until_text("What to remember");
+    fay.keys(" ");
+    fay.until_text("Finished: 0 of 1 tasks solved by you, 1 of 1 questions right");
+    fay.keys("q");
+    fay.until_text("destroy the lab");
+    fay.keys("\r");
+    assert_eq!(fay.exit(), 1, "a goal was not reached");
 
     let table = teacher(&env, "grade fay.replab --lesson hw.toml");
     assert!(table.contains("1/2 (1 task given up)") && table.contains(" 0 flagged"), "{table}");

@@ -338,3 +338,23 @@ fn a_task_can_be_given_up_for_the_questions_after_it() {
     lab.frozen("s1");
     assert_eq!((lab.learner().points, lab.learner().tasks[0].solved_by), (3, None), "the later texts explain the task");
 }
+
+#[test]
+fn after_giving_up_only_a_goal_that_was_unmet_earns_points() {
+    for (goal, points) in [("state(s1) = running", 2), ("state(s1) = frozen", 3)] {
+        let second_task = format!("[[step]]\ntask = 'More'\ngoal = '{goal}'\n");
+        let mut lab = Lab::of_file(&copy_of(&format!("{LESSON}{second_task}")).text, true);
+        lab.keys(&[
+            Playback::Answer(1),
+            Playback::Next,
+            Playback::Hint,
+            Playback::Hint,
+            Playback::GiveUp,
+            Playback::Next,
+        ]);
+        lab.wait(10_000);
+        lab.frozen("s1");
+        lab.wait(10_000);
+        assert_eq!((lab.learner().points, lab.learner().finished), (points, true), "{goal}");
+    }
+}

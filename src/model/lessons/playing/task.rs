@@ -37,9 +37,17 @@ impl LessonRunner<'_> {
         let is_learners = self.script().is_interactive() && !self.script().showing_solution;
         let moved = match self.poll_conditions(conditions, if is_learners { u64::MAX } else { within_ms }, hold_for_ms)
         {
-            WatchResult::Pending => return false,
+            WatchResult::Pending => {
+                if self.script().has_given_up && self.is_goal_seen_unmet() {
+                    self.script_mut().goal.was_missed = true;
+                }
+                return false;
+            }
             WatchResult::Held(seen) => {
-                self.script_mut().record_goal_reached();
+                // After a task was given up, the steps that should have broken this goal may have failed.
+                if !self.script().has_given_up || self.script().goal.was_missed {
+                    self.script_mut().record_goal_reached();
+                }
                 self.finish_with_summary(true, seen.detail, seen.wording)
             }
             // The lab's solution began from the cluster as the learner had left it. The goal can still be reached.
@@ -58,6 +66,14 @@ impl LessonRunner<'_> {
         (script.showing_solution, script.interfering_command, script.deviating_command) = (false, None, None);
         script.learner_acted = false;
         moved
+    }
+
+    /// Whether a sample or an answer since the goal's start shows that it doesn't hold.
+    fn is_goal_seen_unmet(&self) -> bool {
+        let mut answered =
+            self.script().current_goal_queries().filter(|(_, reading)| reading.is_some_and(|one| one.answer.is_some()));
+        let is_condition_unmet = self.script().met.contains(&false) && self.all_sampled_since(self.step_started_at());
+        is_condition_unmet || answered.any(|(query, reading)| !query.is_met(reading))
     }
 
     /// What the task forbids, if it has happened.

@@ -10,7 +10,7 @@ use super::{LESSON, Lab, copy_of};
 use crate::support::hand_ins::encode_hand_in;
 use replab::homework::replay_hand_in;
 use replab::model::lab::messages::{Msg, Playback};
-use replab::model::lessons::script::{HandIn, Solver, StepRecord};
+use replab::model::lessons::script::{HandIn, Solver, StepKind, StepRecord};
 use replab::recording::{FORMAT, Header, encode_header};
 use serde_json::{Value, json};
 
@@ -276,6 +276,7 @@ fn a_corrected_wording_keeps_the_points() {
         (choices, "[\"this one\", \"that one\"]\nanswer = 2"),
         (choices, "[\"that\", \"this\"]\nanswer = 1"),
         (choices, "[\"that one\", \"this\"]\nanswer = 1"),
+        (choices, "[\"That.\", \"This.\"]\nanswer = 1"),
         ("Freeze ${node}.", "Please freeze ${node}."),
     ] {
         assert!(LESSON.contains(from), "{from}");
@@ -319,7 +320,7 @@ fn students_are_identified_by_the_platform() {
     ];
     let desk = Desk::new(&[
         ("Course-Homework-42.ZIP", zip_of(&moodle.map(|(name, bytes)| (name.to_owned(), bytes)))),
-        ("leebo_LATE_77_901_hw.replab", played("Your Name", 3, 0)),
+        ("leebo_LATE_77_901_hw.replab", played("Bo", 3, 0)),
         ("leebo_77_902_hw-1.replab", played("Bo", 4, 1)),
         ("mail/one.replab", played("Your Name", 5, 1)),
         ("mail/two.replab", played("Your Name", 6, 0)),
@@ -327,7 +328,7 @@ fn students_are_identified_by_the_platform() {
     let expected = json!([
         ["Alex Kim", 5, ["identical_recordings"]],
         ["Alex Kim", 3, []],
-        ["Your Name", 5, ["several_attempts"]],
+        ["Bo", 5, ["several_attempts"]],
         ["Your Name", 5, ["no_name"]],
         ["Your Name", 3, ["no_name"]],
         ["Alex Kim", 5, ["identical_recordings"]],
@@ -335,7 +336,12 @@ fn students_are_identified_by_the_platform() {
     assert_eq!(desk.results(HW), expected);
 
     let text = desk.stdout("grade in --lesson hw.toml --report g.csv");
-    assert!(text.contains("Alex Kim (12)") && text.contains("0 files not graded"), "{text}");
+    assert!(
+        text.contains("Alex Kim (12)")
+            && text.contains("Zoë Müller (13) as Alex Kim")
+            && text.contains("0 files not graded"),
+        "{text}"
+    );
     let csv = fs::read_to_string(desk.path().join("g.csv")).unwrap();
     for end in ["\"Platform name\",\"Platform ID\"", "\"Zoë Müller\",\"13\"", "\"leebo\",\"77\""] {
         assert!(csv.contains(&format!(",{end}\r\n")), "{csv}");
@@ -370,4 +376,25 @@ fn zip_files_beyond_the_limits_are_listed_and_the_rest_is_graded() {
     ] {
         assert!(text.contains(line), "{line} in\n{text}");
     }
+}
+
+#[test]
+fn two_people_share_no_row_without_a_platform() {
+    let desk = Desk::new(&[
+        ("alice/hw.replab", played("Kim", 1, 1)),
+        ("bob/hw.replab", played("Kim", 2, 0)),
+        ("hw_1_2026_ada.replab", played("Ada", 3, 1)),
+        ("hw_1_2026_ben.replab", played("Ben", 4, 0)),
+    ]);
+    let expected = json!([["Ada", 5, []], ["Ben", 3, []], ["Kim", 5, ["same_name"]], ["Kim", 3, ["same_name"]]]);
+    assert_eq!(desk.results(HW), expected);
+}
+
+#[test]
+fn an_indented_text_in_an_older_hand_in_is_no_changed_lesson() {
+    let mut lab = Lab::play_homework(&copy_of(LESSON).text, 1, 0);
+    if let (_, Msg::Open(config)) = &mut lab.text[0] {
+        config.script.as_mut().unwrap().steps[2].kind = StepKind::Task("Freeze s1.\n    Now.".to_owned());
+    }
+    assert_eq!(Desk::new(&[("a", hand_in("A", 1, &lab))]).results(HW), json!([["A", 5, []]]));
 }
