@@ -74,7 +74,7 @@ fn parse_setting_info_line(line: &str) -> Option<(&str, SettingInfo<'_>)> {
     Some((name, SettingInfo { kind, unit, min: least.parse().ok(), max: greatest.parse().ok(), change, words }))
 }
 
-/// Like [`check_name`], but doesn't search for a similar name, which takes time.
+/// Like `check_name`, but doesn't search for a similar name, which takes time.
 pub fn is_setting_allowed(name: &str) -> bool {
     let lower = name.to_ascii_lowercase();
     !FORBIDDEN_SETTINGS.contains(&lower.as_str()) && (lower.contains('.') || SETTINGS.contains_key(lower.as_str()))
